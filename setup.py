@@ -30,10 +30,10 @@ class BuildWithPluginSources(build_py):
         copytree(SOURCES, package / "lammps" / "plugin_src", dirs_exist_ok=True)
         copytree(SOURCES.parents[1] / "inputs", package / "inputs", dirs_exist_ok=True)
         sys.path.insert(0, str(SOURCES.parents[1] / "driver"))
-        from quorum_md._processes import native
+        from quorum_md.base import native
 
         compiler = native.find_compiler()
-        for name, (sources, options) in native._IN_WHEELS.items():
+        for name, (sources, options) in native.IN_WHEELS.items():
             target = package / f"libquorum_{name}.so"
             target.unlink(missing_ok=True)  # of an earlier build
             if compiler is not None:

@@ -14,22 +14,22 @@ from pathlib import Path
 from typing import Any, get_args, get_type_hints
 from unittest.mock import patch
 
-from quorum_md._from_dft.input import DiagramInput
-from quorum_md._parsing.spellings import Spellings
-from quorum_md._parsing.values import describe, unit_of
-from quorum_md.averages._elasticity import SYMMETRIES, names_of
+from quorum_md.averages.fluctuations import SYMMETRIES, names_of
+from quorum_md.base.spellings import Spellings
+from quorum_md.base.values import describe, unit_of
 from quorum_md.cli import COMMANDS, parser_of
 from quorum_md.exchange.input import RemdInput
-from quorum_md.learning.input import LearnInput
-from quorum_md.observables import _UNITS, RECIPES, _options_of
-from quorum_md.observables._unit_cell import UNITS as CELL_PARAMETERS
-from quorum_md.phases._system.input import PhasesInput
+from quorum_md.learning.averages.input import LearnInput
+from quorum_md.learning.diagrams.input import DiagramInput
+from quorum_md.observables import RECIPES, UNITS, list_options
+from quorum_md.observables.unit_cell import UNITS as CELL_PARAMETERS
+from quorum_md.phases.system.input import PhasesInput
 from quorum_md.pinning.input import PinInput
-from quorum_md.runs._fluctuations import FLUCTUATIONS
-from quorum_md.runs._ipi_fields import FIELDS
-from quorum_md.runs._plumed_actions import ACTIONS
-from quorum_md.runs._support import Entry, Support
-from quorum_md.runs.lammps._fix_styles import FIX_STYLES
+from quorum_md.runs.fluctuations import FLUCTUATIONS
+from quorum_md.runs.ipi.fields import FIELDS
+from quorum_md.runs.lammps.fix_styles import FIX_STYLES
+from quorum_md.runs.plumed import ACTIONS
+from quorum_md.runs.support import Entry, Support
 
 RUN_FILES = {
     "`quorum remd`: run.toml": RemdInput,
@@ -159,7 +159,7 @@ def options_of(name: str) -> list[str]:
     meanings = {"timestep_fs": "time step, if the run does not state it."}
     meanings |= dict(re.findall(r"^ {4}(\w+): (.+)", text, re.MULTILINE))
     hints, rows = get_type_hints(recipe, include_extras=True), []
-    for key, option in _options_of(name).items():
+    for key, option in list_options(name).items():
         default = "–" if option.default is None else f"`{option.default}`"
         if option.default is option.empty:
             default = "–" if key in ("timestep_fs", "temperature_K") else "needed"
@@ -188,7 +188,7 @@ def observables() -> str:
         # the first line, without the shapes of arrays
         summary = re.split(r": \(| per frame| per origin|, per frame", inspect.getdoc(recipe))[0]
         summary = summary.splitlines()[0].rstrip(".,")
-        parts.append(f"| `{name}` | {_UNITS.get(name) or '–'} | {summary} |")
+        parts.append(f"| `{name}` | {UNITS.get(name) or '–'} | {summary} |")
     for name in RECIPES:
         if name not in CELL_PARAMETERS and (table := options_of(name)):
             others = [*CELL_PARAMETERS] if name == "unit_cell" else []

@@ -5,8 +5,8 @@ from ase.build import bulk
 from metatomic.torch import ModelMetadata
 
 from quorum_md.models import load_potential
-from quorum_md.models._data_range import RANGE_KEY, measure
 from quorum_md.models.committee import save
+from quorum_md.models.data_range import RANGE_KEY, measure
 from quorum_md.models.density import export
 from quorum_md.models.density.properties import potential_of
 from quorum_md.models.metatomic import quiet_metatomic

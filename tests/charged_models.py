@@ -7,8 +7,8 @@ from metatomic.torch import ModelMetadata
 
 from density_models import random_potential
 from quorum_md.models.committee import save
-from quorum_md.models.density._charge_fit import by_number
 from quorum_md.models.density._charged import export_with_charges
+from quorum_md.models.density.charge_fit import by_number
 from quorum_md.models.metatomic import quiet_metatomic
 
 CHARGES_E = {"Na": 0.8123456789, "Cl": -0.8123456789}

@@ -5,7 +5,7 @@ from metatomic.torch import ModelMetadata
 
 from quorum_md.models.committee import assemble, save
 from quorum_md.models.density import DensityNet, DensityPotential, export
-from quorum_md.models.density._lesson import kernel_weights
+from quorum_md.models.density.gradient import kernel_weights
 from quorum_md.models.metatomic import MetatomicPotential, quiet_metatomic
 
 

@@ -12,9 +12,9 @@ from scipy.optimize import brentq, minimize_scalar
 from scipy.special import gammaln, logsumexp, softmax
 
 import lammps_like as like
-from quorum_md._io.tables import Column, Table
-from quorum_md.averages._linear_members import marked
-from quorum_md.runs._assembly import assemble
+from quorum_md.averages.members import marked
+from quorum_md.base.tables import Column, Table
+from quorum_md.runs.assembly import assemble
 from quorum_md.runs.run import ColumnRoles, Run
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from quorum_md._physics.ladders import Exchange, Mixing, reduced_energies
+from quorum_md.averages.ladders import Exchange, Mixing, reduced_energies
 from quorum_md.exchange.records import JournalHeader
 from quorum_md.units import BOLTZMANN_EV_K
 

@@ -9,7 +9,7 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 from quorum_md.models.density.batches import TrainingBatch
 from quorum_md.models.density.training import Trainee
 

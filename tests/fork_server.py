@@ -22,7 +22,7 @@ OTHERS = """
     ase.io.extxyz ase.build ase.calculators.calculator ipi matplotlib.figure metatomic.torch
 """.split()
 OURS = """
-    cli.simulations _processes.mpi lammps.plugin exchange.run exchange.report pinning.workflow
+    cli.simulations base.mpi lammps.plugin exchange.run exchange.report pinning.workflow
     pinning.report ipi.run ipi.client
 """.split()
 HIDDEN = ("torch", "metatensor", "metatomic")

@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from quorum_md._processes import plumed
+from quorum_md.base import plumed
 
 needs_kernel = pytest.mark.skipif(
     plumed.find_kernel() is None, reason="no PLUMED kernel: `make test-plumed` brings one"

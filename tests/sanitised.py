@@ -2,7 +2,7 @@
 
 import subprocess
 
-from quorum_md._processes.native import source_folder
+from quorum_md.base.native import source_folder
 
 
 def run_sanitised(source, parts, folder, *arguments):

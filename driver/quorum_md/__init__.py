@@ -11,15 +11,15 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-from ._compat import moved
 from ._version import __version__ as __version__
+from .migrations import moved_modules
 
 if TYPE_CHECKING:
-    from ._phase_diagram.interface import phase_diagram
     from .analysis import average, averages_of, combine, load_runs, locate
     from .analysis.score import score
     from .analysis.select import select_frames
     from .analysis.transport import transport_of
+    from .api import phase_diagram
     from .averages import Result, reweight
     from .diagram import Diagram
     from .errors import QuorumError, UnfinishedError
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from .tuning import tune
     from .verification import verify
 
-_MODULES = {
+MODULES = {
     **dict.fromkeys(("average", "averages_of", "combine", "load_runs", "locate"), "analysis"),
     **dict.fromkeys(("Result", "reweight"), "averages"),
     **dict.fromkeys(("QuorumError", "UnfinishedError"), "errors"),
@@ -39,7 +39,7 @@ _MODULES = {
     "fit_potential": "models.density.fit",
     "learn": "learning",
     "load_potential": "models",
-    "phase_diagram": "_phase_diagram.interface",
+    "phase_diagram": "api",
     "score": "analysis.score",
     "select_frames": "analysis.select",
     "transport_of": "analysis.transport",
@@ -71,15 +71,15 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _MODULES:
+    if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f".{_MODULES[name]}", __name__), name)
+    return getattr(importlib.import_module(f".{MODULES[name]}", __name__), name)
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_MODULES})
+    return sorted({*globals(), *MODULES})
 
 
-moved.install()
+moved_modules.install()
 if "PLUMED_KERNEL" in os.environ or "CONDA_PREFIX" in os.environ:  # before numpy is imported
-    importlib.import_module("._processes.plumed", __name__).load_runtime()
+    importlib.import_module(".base.plumed", __name__).load_runtime()

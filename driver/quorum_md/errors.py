@@ -49,7 +49,7 @@ def as_sentence(error: BaseException) -> QuorumError | None:
     return None
 
 
-_LAUNCHED_FROM = "QUORUM_LAUNCHED_FROM"  # variable of the ranks that a command has started
+LAUNCHED_FROM = "QUORUM_LAUNCHED_FROM"  # variable of the ranks that a command has started
 _LINE_S = 60.0  # seconds between two progress lines in a log
 
 
@@ -64,16 +64,16 @@ class _Log:
         sys.stderr.flush()
 
 
-def _has_terminal() -> bool:
+def has_terminal() -> bool:
     """Return whether standard error reaches a terminal, also through a launcher of our own."""
-    is_relayed = os.environ.get(_LAUNCHED_FROM) == "terminal"
+    is_relayed = os.environ.get(LAUNCHED_FROM) == "terminal"
     return is_relayed or (sys.stderr is not None and sys.stderr.isatty())
 
 
-def _progress_in_time(what: str) -> Any:
+def progress_in_time(what: str) -> Any:
     """Return a `progress` that counts seconds, and whose total the caller keeps estimating."""
     bar = progress(1, what, "s")
-    share = "{percentage:3.0f}%|{bar}|" if _has_terminal() else "{percentage:.0f} %"
+    share = "{percentage:3.0f}%|{bar}|" if has_terminal() else "{percentage:.0f} %"
     bar.bar_format = "{desc}: " + share + " after {elapsed}, about {remaining} left"
     bar.miniters = 0
     bar.dynamic_miniters = False
@@ -86,7 +86,7 @@ def progress(total: float | None, what: str, unit: str, done: int = 0, hidden: b
 
     kwargs: dict[str, Any] = {"total": total, "desc": what, "unit": unit, "initial": done}
     kwargs |= {"disable": hidden, "leave": False, "unit_scale": True}
-    if _has_terminal():
+    if has_terminal():
         return tqdm(**kwargs, delay=1)
     form = "{desc}: {n} of {total} {unit} after {elapsed}, {remaining} left{postfix}"
     if not total:
@@ -119,7 +119,7 @@ def _show_warning(message, category, filename, lineno, file=None, line=None) -> 
 _python_showwarning = warnings.showwarning
 
 
-def _show_warnings_plainly() -> None:
+def show_warnings_plainly() -> None:
     """Print the warnings of this process for a user of the commands."""
     warnings.showwarning = _show_warning
     # models are files of TorchScript, so a user can do nothing about this

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ._processes.native import n_threads
-from .arrays import Array
+from .base.arrays import Array
+from .base.native import n_threads
 
 if TYPE_CHECKING:
     import vesin

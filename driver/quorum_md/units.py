@@ -18,9 +18,9 @@ EV_A3_BAR = 1.602176634e6
 ATMOSPHERE_BAR = 1.01325
 KCAL_MOL_EV = 0.0433641153087705
 KJ_MOL_EV = 0.010364269656262174
-_EV_DA = 9648.533  # 1 eV/Da in Å²/ps²
-_HBAR_EV_FS = HARTREE_EV * ATOMIC_TIME_FS
-_EV_A_PJ_M = 1602.176634  # 1 eV/Å in pJ/m
+EV_DA = 9648.533  # 1 eV/Da in Å²/ps²
+HBAR_EV_FS = HARTREE_EV * ATOMIC_TIME_FS
+EV_A_PJ_M = 1602.176634  # 1 eV/Å in pJ/m
 COULOMB_EV_A = HARTREE_EV * BOHR_A  # e²/(4πε₀) in eV Å
 
 ENERGY_EV = {
@@ -135,19 +135,19 @@ def thermal_energy_eV(temperature_K: float) -> float:
 PLUMED_EV_KJ_MOL = 96.48530749925792
 
 # units that training data state for their labels, in lower case
-_LABEL_ENERGIES_EV = ENERGY_EV | {"ha": HARTREE_EV, "ry": HARTREE_EV / 2}
-_LABEL_STRESSES_GPA = {"gpa": 1.0, "mpa": 1e-3, "kbar": 0.1, "kb": 0.1, "bar": 1e-4, "pa": 1e-9}
-_LABEL_LENGTHS_A = {**dict.fromkeys(("å", "a", "ang", "angstrom"), 1.0), "bohr": BOHR_A}
+LABEL_ENERGIES_EV = ENERGY_EV | {"ha": HARTREE_EV, "ry": HARTREE_EV / 2}
+LABEL_STRESSES_GPA = {"gpa": 1.0, "mpa": 1e-3, "kbar": 0.1, "kb": 0.1, "bar": 1e-4, "pa": 1e-9}
+LABEL_LENGTHS_A = {**dict.fromkeys(("å", "a", "ang", "angstrom"), 1.0), "bohr": BOHR_A}
 
-_BAR_GPA = EV_A3_GPA / EV_A3_BAR
+BAR_GPA = EV_A3_GPA / EV_A3_BAR
 _TIMES_FS = {"fs": 1.0, "ps": 1e3, "ns": 1e6, "s": 1e15, "femtosecond": 1.0, "picosecond": 1e3}
 # For each unit that may end a name ("cutoff_A"): the units that people may type, and their sizes.
-_TYPED_UNITS: dict[str, dict[str, float]] = {
+TYPED_UNITS: dict[str, dict[str, float]] = {
     "K": {"K": 1.0, "kelvin": 1.0},
     "A": {"Å": 1.0, "A": 1.0, "angstrom": 1.0, "nm": 10.0, "pm": 0.01, "bohr": BOHR_A},
     "GPa": {
-        **{"GPa": 1.0, "MPa": 1e-3, "Pa": 1e-9, "kbar": 1e3 * _BAR_GPA, "bar": _BAR_GPA},
-        **{"atm": ATMOSPHERE_BAR * _BAR_GPA, "gigapascal": 1.0, "megapascal": 1e-3},
+        **{"GPa": 1.0, "MPa": 1e-3, "Pa": 1e-9, "kbar": 1e3 * BAR_GPA, "bar": BAR_GPA},
+        **{"atm": ATMOSPHERE_BAR * BAR_GPA, "gigapascal": 1.0, "megapascal": 1e-3},
     },
     "eV": {"eV": 1.0, "meV": 1e-3, "electronvolt": 1.0},
     "THz": {"THz": 1.0, "GHz": 1e-3, "terahertz": 1.0},

@@ -22,7 +22,7 @@ from ase.data import atomic_numbers, reference_states
 from ase.stress import full_3x3_to_voigt_6_stress
 
 from quorum_md.errors import progress
-from quorum_md.models._shipped import DATA
+from quorum_md.models.files import DATA
 
 FACTS = json.loads((DATA / "hea25.json").read_text())
 ELEMENTS = FACTS["elements"]
@@ -158,7 +158,7 @@ def draw(folder: Path) -> None:
     """Draw the members for the training cells, and calibrate them on the labelled ones."""
     from quorum_md.models import load_potential
     from quorum_md.models.committee import save
-    from quorum_md.models.density._redraw import with_new_members
+    from quorum_md.models.density.redraw import with_new_members
     from quorum_md.models.metatomic import MetatomicPotential
 
     frames = ase.io.read(folder / "training.extxyz", ":")

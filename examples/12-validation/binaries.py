@@ -27,7 +27,7 @@ from tdb_check import Comparison
 from tie_line import run_coexistence, run_partition
 from validate import line_of
 
-from quorum_md._io.files import write_atomically
+from quorum_md.base.files import write_atomically
 from quorum_md.diagram import Diagram, TieLine
 
 JOBS = tomllib.loads((HERE / "binaries" / "jobs.toml").read_text(encoding="utf-8"))

@@ -21,7 +21,7 @@ from measure import HERE, QUORUM
 from survey import append_row, hash_name, read_rows
 
 from quorum_md.phases import analyse
-from quorum_md.phases._fit.link.member_term import sum_member_costs
+from quorum_md.phases.fit.link.member_term import sum_member_costs
 
 STORED = HERE / "far_members.csv"
 WORK = HERE / "run" / "far-members"

@@ -19,7 +19,7 @@ import numpy as np
 from measure import HERE
 from survey import append_row
 
-from quorum_md.phases._fit.shells import FLUID_POLE, sum_images_kT
+from quorum_md.phases.fit.shells import FLUID_POLE, sum_images_kT
 
 STORED = HERE / "reference_fluid.csv"
 STRENGTH = 50.0

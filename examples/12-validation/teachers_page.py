@@ -11,7 +11,7 @@ from survey import read_rows
 from teachers import DRAWN, FORMULAS, STORED
 
 from quorum_md import figures
-from quorum_md.diagram._measurements import Measurement, look_up
+from quorum_md.diagram.measurements import Measurement, look_up
 from quorum_md.units import KJ_MOL_EV
 
 PAGE = STORED.parents[2] / "docs" / "how-to" / "foundation-models.md"

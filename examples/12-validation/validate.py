@@ -30,7 +30,7 @@ from measure import HERE, QUORUM, Result, call, read_version
 from numpy.typing import ArrayLike
 
 from quorum_md import figures
-from quorum_md._io.files import write_atomically
+from quorum_md.base.files import write_atomically
 from quorum_md.figures.draw import draw_across
 
 PAGE = HERE.parents[1] / "docs" / "validation-tables.md"

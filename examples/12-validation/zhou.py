@@ -12,7 +12,7 @@ import numpy as np
 from ase.data import atomic_masses, atomic_numbers
 from numpy.polynomial.polynomial import polyval
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 N_POINTS = 2000
 

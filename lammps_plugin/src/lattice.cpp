@@ -1,4 +1,4 @@
-// Metropolis swaps on a rigid lattice with pair energies, for analysis/_lattice_model.py.
+// Metropolis swaps on a rigid lattice with pair energies, for analysis/lattice_members.py.
 
 #include "learned/random.h"
 

@@ -18,7 +18,7 @@ namespace quorum {
 constexpr int NOISE_BITS = 12;
 constexpr double WHOLE = 4294967296.0;    // an edge of the box, as a `Place`
 
-// As `_Setup` in phases/_sampling/pairs/kernel.py. The arrays must outlive the dynamics.
+// As `_Setup` in phases/sampling/pairs/kernel.py. The arrays must outlive the dynamics.
 struct PairSetup {
   int32_t n_atoms, n_types, n_tables, n_bins;
   double cutoff_A, skin_A, spring;

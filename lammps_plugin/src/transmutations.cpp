@@ -1,5 +1,5 @@
 // Variance-constrained semi-grand-canonical Monte Carlo for tabulated embedded-atom and pair potentials, in
-// which a trial evaluates only the neighbours of its atom. For phases/_sampling/chemistry/local_swaps.py.
+// which a trial evaluates only the neighbours of its atom. For phases/sampling/chemistry/local_swaps.py.
 
 #include "learned/random.h"
 

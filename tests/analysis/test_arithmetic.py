@@ -8,10 +8,10 @@ import pytest
 
 from exact_series import ar1, assert_unit_normal
 from quorum_md import QuorumError, Result, reweight
-from quorum_md._physics.unit_symbols import unit_product
 from quorum_md.averages import free_energies, melting_point
-from quorum_md.averages._origin import Origin
-from quorum_md.averages._result import from_members
+from quorum_md.averages.origin import Origin
+from quorum_md.averages.result import from_members
+from quorum_md.base.unit_symbols import unit_product
 from quorum_md.magnetism import Estimate
 
 KT = 0.025

@@ -15,7 +15,7 @@ import lammps_like
 import quorum_md
 from ipi_like import harmonic_run
 from quorum_md import QuorumError, average, averages_of, combine, load_runs
-from quorum_md.analysis._formula import Formula
+from quorum_md.analysis.formula import Formula
 from quorum_md.cli import main
 from quorum_md.figures.series import read_series
 
@@ -256,7 +256,7 @@ def test_python_refuses_in_sentences(here):
 def test_the_top_level_is_lazy():
     code = "import sys, quorum_md.cli; sys.exit('numpy' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
-    assert set(quorum_md.__all__) == set(quorum_md._MODULES) <= set(dir(quorum_md))
+    assert set(quorum_md.__all__) == set(quorum_md.MODULES) <= set(dir(quorum_md))
     assert all(callable(getattr(quorum_md, name)) for name in quorum_md.__all__)
 
 

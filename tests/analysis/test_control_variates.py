@@ -9,9 +9,9 @@ from ase.build import bulk
 
 from lammps_tools import run_lammps
 from quorum_md import average, load_runs
-from quorum_md._io.tables import Column, Table
-from quorum_md.analysis import _control_variates
-from quorum_md.analysis._control_variates import ControlVariates
+from quorum_md.analysis import control_variates
+from quorum_md.analysis.control_variates import ControlVariates
+from quorum_md.base.tables import Column, Table
 from quorum_md.runs.ipi import WORDS
 from quorum_md.runs.run import Run
 from quorum_md.structures.frames import Frames
@@ -56,7 +56,7 @@ def sampled(monkeypatch):
     def evaluate(structures, forces):
         return [SimpleNamespace(member_energies_eV=energies_eV(atoms)) for atoms in structures]
 
-    monkeypatch.setattr(_control_variates, "_model_of", lambda _: "model")
+    monkeypatch.setattr(control_variates, "model_of", lambda _: "model")
     model = SimpleNamespace(evaluate=evaluate)
     monkeypatch.setattr("quorum_md.models.load.load_quietly", lambda _: model)
     table = Table(("run",), columns)

@@ -9,7 +9,7 @@ import lammps_like
 import quorum_md
 from exact_series import ar1, assert_unit_normal
 from lammps_tools import run_lammps
-from quorum_md._io.tables import Column
+from quorum_md.base.tables import Column
 from quorum_md.errors import QuorumError
 from quorum_md.runs.records import read_records, write_records
 

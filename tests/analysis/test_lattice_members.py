@@ -10,8 +10,8 @@ from ase.io import write
 from ase.neighborlist import neighbor_list
 
 import quorum_md
-from quorum_md.analysis._lattice_model import Lattice
-from quorum_md.averages._linear_members import marked
+from quorum_md.analysis.lattice_members import Lattice
+from quorum_md.averages.members import marked
 from quorum_md.cli import main
 from quorum_md.units import thermal_energy_eV
 

@@ -13,9 +13,9 @@ import pytest
 
 import lammps_like as like
 from quorum_md import QuorumError, average, load_runs
-from quorum_md._messages.reasons import Kind, Reason, doubted
+from quorum_md.base.reasons import Kind, Reason, doubted
 from quorum_md.cli import main
-from quorum_md.cli.table import _select_reasons
+from quorum_md.cli.table import select_reasons
 from quorum_md.units import thermal_energy_eV
 
 KT_EV, N_ATOMS, STEPS = thermal_energy_eV(300), 216, range(0, 8000, 10)
@@ -235,10 +235,10 @@ def test_the_explanation_has_limits_of_reweighting_only_if_a_member_needs_it(
 
 def test_the_table_shows_why_a_row_with_a_far_member_is_invalid(mean):
     found = average(load(mean), "vol")
-    assert [x.kind for x in _select_reasons(found)] == ["far_members"]
+    assert [x.kind for x in select_reasons(found)] == ["far_members"]
     for level, expected in ("doubtful", []), ("invalid", ["higher_orders"]):
         result = doubted(found, Reason(Kind.HIGHER_ORDERS, "it diverges", level=level))
-        assert [x.kind for x in _select_reasons(result)] == ["far_members", *expected]
+        assert [x.kind for x in select_reasons(result)] == ["far_members", *expected]
 
 
 def test_runs_of_the_mean_are_still_pooled(mean, tmp_path):

@@ -8,11 +8,11 @@ from scipy.optimize import brentq
 
 from exact_transitions import K_EV, Ising, ThreeSpins, TwoStateLiquid, isobar, isotherm, two_phases
 from quorum_md import QuorumError, Result, locate
-from quorum_md._io.tables import Column
-from quorum_md._messages.reasons import Kind
-from quorum_md.averages._passes import exchange_drift, expected_acceptance, passes
 from quorum_md.averages.ensemble import exchanges_of, known_weights
-from quorum_md.runs._departures import Departure
+from quorum_md.averages.positions import exchange_drift, expected_acceptance, passes
+from quorum_md.base.reasons import Kind
+from quorum_md.base.tables import Column
+from quorum_md.runs.departures import Departure
 from quorum_md.runs.pool import pooled
 from quorum_md.units import COULOMB_EV_A
 

@@ -5,7 +5,7 @@ import pytest
 from scipy.signal import lfilter
 
 from exact_series import ar1
-from quorum_md.averages.equilibration import _count_outlying_start, frames_to_discard, transient
+from quorum_md.averages.equilibration import count_outlying_start, frames_to_discard, transient
 from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps import load_run
@@ -13,9 +13,9 @@ from quorum_md.runs.lammps import load_run
 
 def test_an_outlier_near_the_start_is_discarded_but_chance_hardly_is():
     runs = np.random.default_rng(0).gamma(6.0, size=(1000, 300))
-    assert np.count_nonzero([*map(_count_outlying_start, runs)]) < 10
+    assert np.count_nonzero([*map(count_outlying_start, runs)]) < 10
     ringing = runs[0] + 20 * np.cos(np.pi * np.arange(300)) * (np.arange(300) < 9)
-    assert _count_outlying_start(ringing) == 9
+    assert count_outlying_start(ringing) == 9
 
 
 def test_transient_keeps_half_and_finds_a_drift():

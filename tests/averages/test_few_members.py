@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 
 import quorum_md
-from quorum_md._io.files import sha256_of
-from quorum_md.averages._few_members import (
+from quorum_md.averages.members import (
     compute_interval_factor,
     describe_interval,
     interval_for_json,
     read_calibration,
 )
-from quorum_md.averages._origin import Origin
+from quorum_md.averages.origin import Origin
+from quorum_md.base.files import sha256_of
 
 
 @pytest.mark.parametrize("n_members", range(2, 9))

@@ -4,11 +4,7 @@ import numpy as np
 import pytest
 
 from exact_series import ar1
-from quorum_md.averages import (
-    function_of_average,
-    heat_capacity,
-    reweight,
-)
+from quorum_md.averages import function_of_average, heat_capacity, reweight
 from quorum_md.errors import QuorumError
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_BAR
 

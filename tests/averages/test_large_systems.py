@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
-from quorum_md._messages.reasons import OF_MEMBERS
 from quorum_md.averages import reweight
-from quorum_md.averages._uniformity import harmonic_size
+from quorum_md.averages.distance import harmonic_size
 from quorum_md.averages.ensemble import ensemble
+from quorum_md.base.reasons import OF_MEMBERS
 
 KT_EV, N_FRAMES, N_MEMBERS, N_BRANCHES = 0.05, 400, 16, 4
 SIZES = [100, 1000, 10_000, 100_000]

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from quorum_md.averages import RunningAverage, free_energies, heat_capacity, reweight
-from quorum_md.averages._linear_members import are_linear, marked
-from quorum_md.phases._fit.measurements import cumulants
+from quorum_md.averages.members import are_linear, marked
+from quorum_md.phases.fit.measurements import cumulants
 from quorum_md.units import thermal_energy_eV
 
 KT_EV, SHAPE = thermal_energy_eV(600), 25  # a branch has 50 harmonic modes

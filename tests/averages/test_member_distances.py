@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorum_md.averages._distance import describe_distances, judge_distances, measure_distances
+from quorum_md.averages.distance import describe_distances, judge_distances, measure_distances
 
 
 @pytest.mark.parametrize("n_atoms", [30, 3000])

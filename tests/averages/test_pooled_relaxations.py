@@ -22,7 +22,7 @@ def ringing(seed, tau):
 
 def is_short(x, weights=None):
     """Return whether an average has too few relaxations, and so a doubt or a wider error."""
-    with mock.patch.object(reweighting, "_allow_for_slow_relaxations", lambda _, n: (1.0, n)):
+    with mock.patch.object(reweighting, "allow_for_slow_relaxations", lambda _, n: (1.0, n)):
         result = reweight(x, np.zeros((len(x), 1)), kT_eV=1.0, weights=weights)
     return "short_run" in result.reason_kinds
 

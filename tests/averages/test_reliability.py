@@ -5,7 +5,7 @@ import pytest
 from scipy import stats
 
 from exact_series import committee
-from quorum_md.averages.reliability import _mean_squares, group_table, reliability
+from quorum_md.averages.reliability import group_table, mean_squares, reliability
 from quorum_md.errors import QuorumError
 
 
@@ -56,10 +56,10 @@ def test_ratio_is_that_of_calibration():
 
 def test_intervals_become_those_of_chi_squared():
     for n in (5, 50):
-        quantiles = np.quantile(_mean_squares(n, 100_000), (0.025, 0.16, 0.84, 0.975))
+        quantiles = np.quantile(mean_squares(n, 100_000), (0.025, 0.16, 0.84, 0.975))
         exact = stats.chi2.ppf((0.025, 0.16, 0.84, 0.975), n) / n
         np.testing.assert_allclose(quantiles, exact, rtol=0.05)
-    single = np.quantile(_mean_squares(1, 5), (0.16, 0.5, 0.84))
+    single = np.quantile(mean_squares(1, 5), (0.16, 0.5, 0.84))
     np.testing.assert_allclose(single, stats.f(1, 5).ppf((0.16, 0.5, 0.84)), rtol=0.1)
 
 

@@ -8,10 +8,10 @@ from scipy.signal import lfilter
 
 from lammps_tools import run_lammps
 from quorum_md import transport_of
-from quorum_md._io.outputs import ReportFile
 from quorum_md.analysis.transport import CONDUCTIVITY, VISCOSITY, measure
 from quorum_md.averages.currents import zero_frequency
 from quorum_md.averages.expansion import spread
+from quorum_md.base.outputs import ReportFile
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps.log import ThermoTable

@@ -12,9 +12,6 @@ from test_transport import KAPPA, axes, liquid_mixture, relaxing, table
 
 import hangs
 from lammps_tools import BIN
-from quorum_md._io.files import with_digests
-from quorum_md._messages.reasons import full_sentences
-from quorum_md.analysis._species import species_in
 from quorum_md.analysis.transport import (
     CONDUCTIVITY,
     VISCOSITY,
@@ -22,9 +19,12 @@ from quorum_md.analysis.transport import (
     runs_at_constant_energy,
     transport_of,
 )
+from quorum_md.analysis.transport.heat_flux import species_in
+from quorum_md.base.files import with_digests
+from quorum_md.base.reasons import full_sentences
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs._departures import Departure
+from quorum_md.runs.departures import Departure
 
 COMPUTES = """compute ke all ke/atom
 compute pe all pe/atom

@@ -27,11 +27,11 @@ from ipi.scripting import InteractiveSimulation
 from alarm_tools import ELEMENTS, alloy, range_of, with_range
 from ipi_tools import direct, simulation, system
 from lammps_tools import write_data
-from quorum_md.ipi._lookout import Lookout
-from quorum_md.ipi.model import _LOOK_EVERY, IpiModel
+from quorum_md.ipi.lookout import Lookout
+from quorum_md.ipi.model import LOOK_EVERY, IpiModel
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
-from quorum_md.models._alarm import EVERY
+from quorum_md.models.alarm import EVERY
 from quorum_md.units import BOHR_A
 
 SMALL, LARGE = (4, 4, 2), (10, 10, 10)  # cells of 64 and 2000 atoms
@@ -105,7 +105,7 @@ def main():
     engines = {
         "ASE, 64 atoms": (ase_step, EVERY, n_looks),
         "i-PI, 64 atoms": (ipi_step, EVERY, n_looks),
-        "client alone, 64 atoms": (client_step, _LOOK_EVERY, n_looks),
+        "client alone, 64 atoms": (client_step, LOOK_EVERY, n_looks),
         "LAMMPS, 2000 atoms": (lammps_step, EVERY, max(3, n_looks // 5)),
     }
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):

@@ -16,8 +16,8 @@ sys.path = [entry for entry in sys.path if Path(entry).resolve() != HERE]
 import numpy as np
 
 from quorum_md import Diagram
-from quorum_md.diagram._anchoring import _AtFraction
-from quorum_md.diagram._equilibria import Equilibria
+from quorum_md.diagram.anchoring import AtFraction
+from quorum_md.diagram.equilibria import Equilibria
 
 # the substances that are anchored, and a measured reaction with its temperature in K
 SYSTEMS = {
@@ -31,7 +31,7 @@ SYSTEMS = {
 def remove_excess(melt):
     """Return the ideal solution of the two pure melts."""
     terms = (
-        term._replace(surface=replace(term.surface, basis=_AtFraction(term.surface.basis, *end)))
+        term._replace(surface=replace(term.surface, basis=AtFraction(term.surface.basis, *end)))
         for end in ((0.0, (1, -1)), (1.0, (0, 1)))
         for term in melt.own_terms
     )

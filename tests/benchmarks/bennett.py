@@ -29,7 +29,7 @@ from quorum_md.lammps import plugin
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training
 from quorum_md.units import thermal_energy_eV
-from quorum_md.verification import _averages, _single_points
+from quorum_md.verification import averages, single_points
 
 sys.path.remove(str(Path(__file__).resolve().parent))  # it has a lammps.py
 lammps = importlib.import_module("lammps")
@@ -158,14 +158,14 @@ def solve_bennett(gaps_kT):
 def verify_draws(pair):
     """Yield verifications of run.log, each from other frames."""
     model = make_calculator(pair, 0) if pair.model else "model.pt"
-    study = _averages.study_of("run.log", "free_energy", "run.dump", model)
+    study = averages.study_of("run.log", "free_energy", "run.dump", model)
     reference = make_calculator(pair, 1)
     rows = np.linspace(0, len(study.sample.energies_eV) - 1, 20 * N_DRAWS).astype(int)
     for draw in range(N_DRAWS):
         study.sample.points.clear()
         study.sample.choice = rows[draw::N_DRAWS].tolist()
-        arguments = lambda: _averages._judged(study), reference, 20, None, 20, None
-        yield _single_points.verified([study.sample], *arguments)
+        arguments = lambda: averages.judged(study), reference, 20, None, 20, None
+        yield single_points.verified([study.sample], *arguments)
 
 
 def measure(pair):

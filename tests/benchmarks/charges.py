@@ -23,8 +23,8 @@ from density_models import random_potential
 from lammps import lammps
 from quorum_md.models import load_potential
 from quorum_md.models.committee import save
-from quorum_md.models.density._charge_fit import by_number
 from quorum_md.models.density._charged import export_with_charges
+from quorum_md.models.density.charge_fit import by_number
 
 ROUNDS, STEPS = 4, 5
 

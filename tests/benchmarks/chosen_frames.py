@@ -20,18 +20,18 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from mpi4py import MPI  # noqa: F401
 
 import lammps
-from quorum_md._active_learning.cells import (
+from quorum_md.averages.reliability import frames_to_label
+from quorum_md.learning.averages.input import Dynamics
+from quorum_md.learning.averages.runs.averaged import LammpsRun
+from quorum_md.learning.averages.runs.snapshots import snapshot
+from quorum_md.learning.common.cells import (
     disordered,
     large_cell,
     near_structures,
     scaled,
     small_cells,
 )
-from quorum_md._active_learning.committee import Conditions
-from quorum_md.averages.reliability import frames_to_label
-from quorum_md.learning._runs.averaged import LammpsRun
-from quorum_md.learning._runs.snapshots import snapshot
-from quorum_md.learning.input import Dynamics
+from quorum_md.learning.common.committee import Conditions
 from quorum_md.models import load_potential
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training

@@ -7,7 +7,7 @@ import resource
 import sys
 import time
 
-from quorum_md.models.density._redraw import with_new_members
+from quorum_md.models.density.redraw import with_new_members
 from quorum_md.models.metatomic import MetatomicPotential
 from quorum_md.models.potential import find_model
 from quorum_md.structures.labels import take_results

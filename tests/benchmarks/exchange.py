@@ -35,7 +35,7 @@ import numpy as np
 from ipi.engine.simulation import Simulation
 
 from ipi_tools import simulation
-from quorum_md._physics.ladders import geometric
+from quorum_md.averages.ladders import geometric
 from quorum_md.ipi.run import SamplingRun
 from remd_tools import BIN, CUNI, THERMOSTATS, box, command, environment, write_run
 from swap_tools import dynamics, remd, system, toy, write_start

@@ -14,9 +14,9 @@ from pathlib import Path
 import numpy as np
 from rippled_runs import simulate_committees
 
-from quorum_md.analysis._member_runs import OwnAverage, take_own_averages
-from quorum_md.averages._distance import find_far_members
-from quorum_md.runs._softening import _find_soft_members
+from quorum_md.analysis.member_runs import OwnAverage, take_own_averages
+from quorum_md.averages.distance import find_far_members
+from quorum_md.runs.softening import find_soft_members
 
 # committees at each distance in the four states; few members of a hot crystal melt
 COUNTS = {0.1: (6, 6, 6, 0), 0.2: (12, 12, 12, 0), 0.3: (12, 12, 36, 18), 0.45: (6, 6, 6, 0)}
@@ -73,7 +73,7 @@ def follow_advice(run, name, result, own):
         return result
     named = (
         *find_far_members(result.distances),
-        *_find_soft_members(run, run._committee_run(), result),
+        *find_soft_members(run, run._committee_run(), result),
     )
     averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
     run = replace(run, _own_runs=(*averages,))

@@ -37,7 +37,7 @@ from ase.build import bulk
 from mpi4py import MPI  # noqa: F401  isort: skip
 
 import lammps
-from quorum_md._processes.native import need_compiler, source_folder
+from quorum_md.base.native import need_compiler, source_folder
 from quorum_md.lammps import plugin as lammps_plugin
 from quorum_md.models import load_potential
 

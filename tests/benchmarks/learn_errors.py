@@ -18,8 +18,8 @@ from ase.io import write
 
 from quorum_md.cli import main
 from quorum_md.lammps.plugin import package_folder
-from quorum_md.learning._plan import make_plan
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import make_plan
 
 sys.path = [x for x in sys.path if x != str(Path(__file__).parent)]  # it has another lammps.py
 POTENTIALS = package_folder("lammps") / "share/lammps/potentials"

@@ -34,8 +34,8 @@ from scipy.spatial import cKDTree
 from mpi4py import MPI  # noqa: F401  isort: skip
 
 import lammps
-from quorum_md._parsing.elements import mass_Da
 from quorum_md.averages.timeseries import variance_of_mean
+from quorum_md.base.elements import mass_Da
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
 from quorum_md.swaps import SwapMonteCarlo

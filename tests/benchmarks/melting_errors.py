@@ -17,9 +17,9 @@ from mpi4py import MPI
 
 from quorum_md.lammps.plugin import use_shipped_potentials
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import unpack_frames
-from quorum_md.phases._output.report import numbers
-from quorum_md.phases._sampling.box import Box, JobContext
+from quorum_md.phases.blocks.store import unpack_frames
+from quorum_md.phases.output.report import numbers
+from quorum_md.phases.sampling.box import Box, JobContext
 
 FILES = Path(__file__).resolve().parents[2] / "examples" / "12-validation"
 JOBS = tomllib.loads((FILES / "first_tries" / "jobs.toml").read_text())

@@ -17,7 +17,7 @@ import numpy as np
 from metatomic.torch import ModelMetadata
 
 import quorum_md
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.models.committee import save
 from quorum_md.models.density import export
 from quorum_md.models.density.properties import potential_of, single_member

@@ -22,7 +22,7 @@ from ipi.scripting import InteractiveSimulation
 from ipi_tools import direct, simulation, system
 from lammps_tools import write_data
 from quorum_md import load_potential
-from quorum_md.ipi._lookout import spare_members
+from quorum_md.ipi.lookout import spare_members
 
 ELEMENTS, STEPS = ["Nb", "Mo", "Ta", "W"], 200
 

@@ -22,9 +22,9 @@ from ase.md.verlet import VelocityVerlet
 from mpi4py import MPI
 
 sys.path.remove(str(Path(__file__).resolve().parent))  # its lammps.py would hide LAMMPS
-from quorum_md._material.box import FilledBox, Frame
-from quorum_md._material.potential import ForceField, PotentialTable
-from quorum_md.models._loaded import load_once
+from quorum_md.lammps.box import FilledBox, Frame
+from quorum_md.lammps.potential import ForceField, PotentialTable
+from quorum_md.models.loaded import load_once
 
 CALCULATORS = {
     "mace": "from mace.calculators import MACECalculator as make",

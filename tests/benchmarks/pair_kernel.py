@@ -17,9 +17,9 @@ import numpy as np
 from mpi4py import MPI  # noqa: F401 - before LAMMPS
 
 from lammps import lammps
-from quorum_md._material.box import Frame
-from quorum_md.phases._sampling.pairs.fit import PairTables, make_fine_grid_A, tabulate
-from quorum_md.phases._sampling.pairs.kernel import PairDynamics
+from quorum_md.lammps.box import Frame
+from quorum_md.phases.sampling.pairs.fit import PairTables, make_fine_grid_A, tabulate
+from quorum_md.phases.sampling.pairs.kernel import PairDynamics
 
 CUTOFF, TIMESTEP, ATOM_STEPS = 2.5, 0.007, 400_000
 SCRIPT = """

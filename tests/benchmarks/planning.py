@@ -11,7 +11,7 @@ from pathlib import Path
 if __name__ == "__main__":  # in place of this folder, whose lammps.py would hide LAMMPS
     sys.path[0] = str(Path(__file__).resolve().parents[1])
 
-from quorum_md.phases._output.report import write_results
+from quorum_md.phases.output.report import write_results
 from simulated.material import make_material
 from simulated.runner import SimulatedRunner, do_without_frames, write_run_file
 

@@ -16,7 +16,7 @@ import numpy as np
 
 from exact_transitions import ThreeSpins, TwoStateLiquid, two_phases
 from quorum_md.analysis import average
-from quorum_md.runs import _overlaps
+from quorum_md.runs import overlaps
 
 N_FRAMES = 1000
 ISOBAR = [(990.0, None), (1010.0, None)]
@@ -63,8 +63,8 @@ def judge(kind, model, states, seed):
 
 
 def main(which, n_seeds="10", *limits):
-    for limit in limits or [_overlaps.LEAST_LINK]:
-        _overlaps.LEAST_LINK = float(limit)
+    for limit in limits or [overlaps.LEAST_LINK]:
+        overlaps.LEAST_LINK = float(limit)
         for kind, pools in POOLS[which].items():
             rows = [judge(kind, *pool, seed) for pool in pools for seed in range(int(n_seeds))]
             n_ok, n_wrong = np.sum(rows, axis=0)

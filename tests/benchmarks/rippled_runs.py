@@ -17,8 +17,8 @@ from scipy.interpolate import CubicSpline
 from scipy.spatial.distance import pdist
 
 import quorum_md
-from quorum_md._io.tables import Column
-from quorum_md.averages._distance import measure_distances
+from quorum_md.averages.distance import measure_distances
+from quorum_md.base.tables import Column
 from quorum_md.runs.lammps.log import read_log
 
 CENTRES_A, END_A = np.linspace(2.0, 5.2, 17), 5.25

@@ -19,8 +19,8 @@ from ase.build import bulk
 from scipy.special import gammaincc
 
 from quorum_md.magnetism import Couplings
-from quorum_md.magnetism._magnon_verdict import of_sign, of_sum
-from quorum_md.magnetism._stiffness import LongWaves
+from quorum_md.magnetism.magnon_verdict import of_sign, of_sum
+from quorum_md.magnetism.stiffness import LongWaves
 from quorum_md.neighbours import NeighborList
 
 RANGES = 2, 3, 5, 7

@@ -19,7 +19,7 @@ from ase.calculators.lammpslib import LAMMPSlib
 from mpi4py import MPI  # noqa: F401  # LAMMPS needs its library
 
 from quorum_md import average
-from quorum_md.verification import _averages, _single_points
+from quorum_md.verification import averages, single_points
 
 sys.path.remove(str(Path(__file__).resolve().parent))  # it has a lammps.py
 lammps = importlib.import_module("lammps")
@@ -91,7 +91,7 @@ def measure(phase, n_seeds):
     for seed in range(1, n_seeds + 1):
         run(potential(), phase, seed)
         studies.append(
-            _averages.study_of("run.log", ["vol", "pe"], "run.dump", calculator(potential()))
+            averages.study_of("run.log", ["vol", "pe"], "run.dump", calculator(potential()))
         )
     for other, weights in OTHERS.items():
         for weight in weights:
@@ -100,8 +100,8 @@ def measure(phase, n_seeds):
             truths, dft = [average("run.log", name) for name in ("vol", "pe")], calculator(commands)
             for study in studies:  # its features serve all mixtures
                 study.sample.points.clear()
-                arguments = lambda study=study: _averages._judged(study), dft, 20, None, 20, None
-                verification = _single_points.verified([study.sample], *arguments)
+                arguments = lambda study=study: averages.judged(study), dft, 20, None, 20, None
+                verification = single_points.verified([study.sample], *arguments)
                 for result, truth in zip(verification.results.values(), truths, strict=True):
                     error = np.hypot(result.sampling_error, truth.sampling_error)
                     yield verification._distance, result, (result.mean - truth.mean) / error

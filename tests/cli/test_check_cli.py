@@ -12,13 +12,14 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from pair_potential import Pairs, morse
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
-from quorum_md.models import _hot_run, load_potential
-from quorum_md.models._accuracy import compare
+from quorum_md.models import load_potential
+from quorum_md.models.checks import hot_run
+from quorum_md.models.checks.accuracy import compare
 
 
 @pytest.fixture(autouse=True)
 def short_runs_in_a_folder(monkeypatch, tmp_path):
-    monkeypatch.setattr(_hot_run, "N_STEPS", 200)
+    monkeypatch.setattr(hot_run, "N_STEPS", 200)
     monkeypatch.chdir(tmp_path)
 
 

@@ -178,7 +178,7 @@ def test_a_fit_ends_with_the_verdict_on_the_saved_model(
     data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It is that of `quorum check`. A fault is told, and the fit still succeeds."""
-    monkeypatch.setattr("quorum_md.models._sanity._deepest_eV", lambda *_: -1e9)
+    monkeypatch.setattr("quorum_md.models.checks.stability._deepest_eV", lambda *_: -1e9)
     out, report = tmp_path / "model.pt", tmp_path / "fit.json"
     assert main(["fit", str(data), "-o", str(out), "--json", str(report), *QUICK]) == 0
     printed = capsys.readouterr().out

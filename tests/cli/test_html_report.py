@@ -20,20 +20,21 @@ import hangs
 from exact_transitions import ThreeSpins, isobar, log_of
 from ipi_like import harmonic_run, write_run
 from quorum_md import locate
-from quorum_md._from_dft._inner import diagram_report
-from quorum_md._material.probe import ProbedFrame, read_probed_frame
-from quorum_md._report import papers
-from quorum_md._report.content import Page, Picture, Row, Sentence, Table
-from quorum_md._report.phases_from_dft import verified_phases_page
-from quorum_md._report.results import results_table
-from quorum_md._report.reweight import positions_page
-from quorum_md._report.template import html_of
-from quorum_md.averages._origin import Origin
-from quorum_md.averages._result import PlainResult
+from quorum_md.averages.origin import Origin
+from quorum_md.averages.result import PlainResult
 from quorum_md.cli import main
+from quorum_md.cli.html import papers
+from quorum_md.cli.html.content import Page, Picture, Row, Sentence, Table
+from quorum_md.cli.html.phases_from_dft import verified_phases_page
+from quorum_md.cli.html.results import results_table
+from quorum_md.cli.html.reweight import positions_page
+from quorum_md.cli.html.template import html_of
 from quorum_md.figures import new_figure
-from quorum_md.learning._inner import Folder, read_learn
-from quorum_md.learning._state.verified import ENDED, Correction
+from quorum_md.lammps.box_probe import ProbedFrame, read_probed_frame
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.state.folder import Folder
+from quorum_md.learning.averages.state.verified import ENDED, Correction
+from quorum_md.learning.diagrams import report
 
 STORED = Path(__file__).parents[1] / "stored"
 HOSTILE = '"><script>document.title=1</script><img src=x>&amp;'
@@ -153,7 +154,7 @@ def test_phases_gives_the_distances_and_the_interval_of_few_members():
 @pytest.mark.slow
 def test_a_phase_has_one_colour_in_both_figures_of_a_verified_diagram():
     enter("phases_dft", "0.3.0")
-    loop = diagram_report.opened("phases.toml")
+    loop = report.opened("phases.toml")
     page, names = verified_phases_page(loop, loop.result()), [*loop.settings.phases]
     first, second = (
         {x.get_label(): x.get_color() for ax in picture.figure.axes for x in ax.lines}

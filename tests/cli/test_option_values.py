@@ -4,10 +4,9 @@ import argparse
 
 import pytest
 
-from quorum_md._messages.checks import nearest
+from quorum_md.base.checks import nearest
 from quorum_md.cli import COMMANDS, main, parser_of
-from quorum_md.cli._types import KELVIN
-from quorum_md.cli.values import BadValue, take_clear_values
+from quorum_md.cli.values import KELVIN, BadValue, take_clear_values
 
 BASELINE = "baseline a b -o c --sigma"
 ELECTRONS = "electrons a b -o c --temperature"
@@ -88,7 +87,7 @@ UNITS_IN_HELP = {"K": "K", "FS": "fs", "Å": "Å", "GPA": "GPa", "EV": "eV", "S"
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_number_takes_the_unit_that_its_help_shows(command):
-    """If this fails, give the option its type from cli/_types.py: `type=KELVIN`."""
+    """If this fails, give the option its type from cli/values.py: `type=KELVIN`."""
     for action in parser_of(command, all_options=True)._actions:
         if getattr(action.type, "kind", None) is float and action.metavar in UNITS_IN_HELP:
             assert action.type(f"2 {UNITS_IN_HELP[action.metavar]}") == 2

@@ -22,7 +22,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 import quorum_md.cli.start
 from ipi_like import INPUT, harmonic_run, write_run
 from quorum_md import figures
-from quorum_md._io.outputs import FigureFile, OutputFile, ReportFile, TrainingFile, check_outputs
+from quorum_md.base.outputs import FigureFile, OutputFile, ReportFile, TrainingFile, check_outputs
 from quorum_md.cli import COMMANDS, main, parser_of, write_report
 from quorum_md.errors import QuorumError
 from quorum_md.models.density.training import Kept

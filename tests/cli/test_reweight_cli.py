@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from ipi_like import extras_rows, harmonic_run, write_run
-from quorum_md._io.files import write_atomically
+from quorum_md.base.files import write_atomically
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 

@@ -11,7 +11,7 @@ from label_tools import changed, copper
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.structures.labels import take_results
-from quorum_md.structures.read import _read_without_options
+from quorum_md.structures.read import read_without_options
 from quorum_md.units import BOHR_A
 
 COMMANDS = {
@@ -68,7 +68,7 @@ def test_a_fit_to_frames_without_their_cell(tmp_path, monkeypatch, capsys):
     assert main(command) == 2 and "give --cell A B C" in capsys.readouterr().err
     assert main([*command, "--cell", "10.8", "10.8", "10.8"]) == 0
     with pytest.raises(QuorumError, match="has no cell, but is .*; write it as extended XYZ"):
-        _read_without_options("a.xyz")
+        read_without_options("a.xyz")
 
 
 def test_a_run_file_gets_no_advice_of_options(tmp_path, monkeypatch, capsys):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import hangs
-from quorum_md._processes.mpi import _warn_of_shared_cores
+from quorum_md.base.mpi import warn_of_shared_cores
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.ipi.run import run_ipi
 from remd_tools import CUNI, THERMOSTATS, box, command, environment, rows, write_run
@@ -61,10 +61,10 @@ def test_shared_cores(monkeypatch, cores, n_threads, words):
     monkeypatch.setattr(os, "cpu_count", lambda: 64)
     cores = [frozenset(own) for own in cores]
     if words is None:
-        _warn_of_shared_cores(cores)  # a warning would be an error
+        warn_of_shared_cores(cores)  # a warning would be an error
     else:
         with pytest.warns(QuorumWarning, match=f"{words}.*srun --mpi=pmi2"):
-            _warn_of_shared_cores(cores)
+            warn_of_shared_cores(cores)
 
 
 @pytest.mark.parametrize("name", ["SLURM_STEP_NUM_TASKS", "PMI_SIZE", "OMPI_COMM_WORLD_SIZE"])

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorum_md._processes.cores import _count_physical_cores, _list_quotas
-from quorum_md._processes.programs import environment
+from quorum_md.base.cores import count_physical_cores, list_quotas
+from quorum_md.base.programs import environment
 from slurm_tools import exit_code, submit
 
 POTENTIAL = "pair_style lj/cut 5.5\npair_coeff * * 0.0103 3.405\npair_modify shift yes\n"
@@ -35,7 +35,7 @@ JOBS = {
 @pytest.mark.slow
 @pytest.mark.parametrize("name", JOBS)
 def test_auto_takes_both_cores_of_a_job(slurm, tmp_path, name):
-    if min([_count_physical_cores(Path("/")), *_list_quotas(Path("/"))]) < 2:
+    if min([count_physical_cores(Path("/")), *list_quotas(Path("/"))]) < 2:
         pytest.skip("one core")
     (tmp_path / "in.potential").write_text(POTENTIAL)
     (tmp_path / "phases.toml").write_text(RUN_FILE)

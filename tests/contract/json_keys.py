@@ -134,7 +134,7 @@ def single_points():
     import ase.io
 
     from argon_tools import argon, run_argon
-    from quorum_md.learning.calculate import calculate
+    from quorum_md.models.dft.calculate import calculate
     from quorum_md.verification import frames_to_verify
 
     run_argon(Path.cwd(), "small", steps=2000)

@@ -30,7 +30,7 @@ from quorum_md.exchange.report import count_exchanges
 from quorum_md.exchange.run import MAGIC, CheckpointFolder
 from quorum_md.ipi.input import checksum, instruction, read_state, state_line
 from quorum_md.ipi.model import read_template
-from quorum_md.lammps._forces import write_forces
+from quorum_md.lammps.restart_forces import write_forces
 from quorum_md.models.metatomic import load_file
 from quorum_md.models.potential import DATA
 from quorum_md.pinning.crystal import build_box

@@ -6,7 +6,7 @@ import documented
 import json_keys
 import pytest
 
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.cli import COMMANDS
 from quorum_md.models.potential import DATA
 

@@ -15,7 +15,7 @@ import released_types
 import yaml
 from released_types import RELEASED, declaration_of, leaves, types_in
 
-from quorum_md._messages.reasons import Detail, Kind, Reason, full_sentences
+from quorum_md.base.reasons import Detail, Kind, Reason, full_sentences
 
 VERSIONS = sorted(path.stem for path in RELEASED.glob("*.jsonl"))
 REASON = Reason(Kind.DRIFT, "it moves", "wait", "invalid")

@@ -149,7 +149,7 @@ def test_the_layers_of_contributing_list_the_package():
 )
 def test_diagrams_need_nothing_of_learn(part):
     names = {name for x in MODULES if x.startswith(f"quorum_md.{part}.") for name in imports(x)}
-    assert names and not {name for name in names if name.startswith("quorum_md.learning")}
+    assert names and not {name for name in names if name.startswith("quorum_md.learning.averages")}
 
 
 def test_a_workflow_is_used_through_one_door():
@@ -168,7 +168,7 @@ def test_a_diagram_knows_no_engine_and_no_run_file():
     for module in (name for name in MODULES if name.startswith("quorum_md.diagram")):
         parts = {name.removeprefix("quorum_md.").partition(".")[0] for name in imports(module)}
         assert not parts & unwanted, module
-        assert "quorum_md._parsing.toml_input" not in imports(module), module
+        assert "quorum_md.base.run_file" not in imports(module), module
 
 
 def test_no_code_searches_the_text_of_a_reason():
@@ -263,7 +263,7 @@ def test_no_text_is_multiplied_by_a_truth_value():
 def test_x_is_no_loop_variable_of_phases_unless_it_is_a_number():
     """There x is the mole fraction, so it has no attributes or items."""
     for module, path in MODULES.items():
-        if module.startswith(("quorum_md.phases", "quorum_md._from_potential")):
+        if module.startswith(("quorum_md.phases", "quorum_md.learning.surrogate")):
             tree = ast.parse(path.read_text())
             loops = ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp | ast.Lambda
             for loop in (node for node in ast.walk(tree) if isinstance(node, loops)):

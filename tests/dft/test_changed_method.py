@@ -9,10 +9,10 @@ from ase.build import bulk
 from ase.calculators.lj import LennardJones
 from dft_tools import labelled
 
-from quorum_md._dft.code import Code
-from quorum_md._dft.comparison import describe_differences, rank_for_comparison
-from quorum_md._dft.handover import SCRIPT, write_calculator
-from quorum_md._dft.settings import read_settings
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.handover import SCRIPT, write_calculator
+from quorum_md.models.dft.labeller import describe_differences, rank_for_comparison
+from quorum_md.models.dft.settings import read_settings
 
 
 def test_noise_is_told_from_a_change():

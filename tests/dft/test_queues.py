@@ -6,11 +6,11 @@ from ase.io import read
 from dft_tools import labelled
 
 from made_up_slurm import MadeUpSlurm
-from quorum_md._dft import batch, jobs
-from quorum_md._dft.code import Code
-from quorum_md._dft.labeller import Labeller, NeedsPerson, Submitted
-from quorum_md._dft.reference import Reference
-from quorum_md._dft.store import Store
+from quorum_md.models.dft import jobs, labeller
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.labeller import Labeller, NeedsPerson, Submitted
+from quorum_md.models.dft.reference import Reference
+from quorum_md.models.dft.store import Store
 
 STRUCTURES = [bulk("Cu", a=3.5 + 0.02 * k) for k in range(5)]
 
@@ -72,7 +72,7 @@ def test_a_controller_that_does_not_answer_loses_no_job(tmp_path, make_slurm):
 
 def test_a_run_waits_for_a_place(tmp_path, make_slurm, monkeypatch):
     slurm = make_slurm(limit=0)
-    monkeypatch.setattr(batch, "sleep", lambda _: (slurm.folder / "limit").write_text("1"))
+    monkeypatch.setattr(labeller, "sleep", lambda _: (slurm.folder / "limit").write_text("1"))
     monkeypatch.setattr(
         jobs.Job, "_pause", lambda _, pause_s: pause_s and slurm.end_jobs(calculate)
     )

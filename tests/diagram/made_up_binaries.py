@@ -11,7 +11,7 @@ import pytest
 from ase.build import bulk
 
 from quorum_md import Diagram
-from quorum_md._material.stability import FREEZES, MELTS
+from quorum_md.lammps.stability import FREEZES, MELTS
 from quorum_md.phases import analyse, run
 from shared_runs import share_file
 

@@ -14,14 +14,14 @@ from scipy.optimize import brentq
 
 from quorum_md import Diagram
 from quorum_md.cli import main
-from quorum_md.diagram import _measurements
-from quorum_md.diagram._anchoring import _extend_limits_K, list_matches
-from quorum_md.diagram._domain import SampledRange
-from quorum_md.diagram._experiment import _measure_expansion
-from quorum_md.diagram._measurements import look_up, make_tables
-from quorum_md.diagram._output.experiment import tabulate_comparisons
+from quorum_md.diagram import measurements
+from quorum_md.diagram.anchoring import extend_limits_K, list_matches
+from quorum_md.diagram.domain import SampledRange
+from quorum_md.diagram.experiment import measure_expansion
+from quorum_md.diagram.measurements import look_up, make_tables
+from quorum_md.diagram.output.experiment import tabulate_comparisons
 from quorum_md.errors import QuorumError
-from quorum_md.phases._search.search import read_system
+from quorum_md.phases.search.search import read_system
 from quorum_md.units import KJ_MOL_EV
 
 ENDS = {
@@ -118,7 +118,7 @@ def test_a_compound_with_a_range_is_found_where_it_melts_off_its_formula():
     parts = [(SimpleNamespace(stoichiometry=x), None) for x in (0.5, None)]
     point = SimpleNamespace(unit="K", phases=("β", "melt"), is_stable=True, _state=(1929, 0, 0.469))
     point._balance = SimpleNamespace(parts=parts)
-    measured = _measurements.Measurement("NiAl", _measurements.MELTING, 1911, 0.5, "")
+    measured = measurements.Measurement("NiAl", measurements.MELTING, 1911, 0.5, "")
     assert list_matches(measured, [point], ["melt"]) == [point]
     assert not list_matches(measured._replace(fraction=0.25), [point], ["melt"])
 
@@ -128,7 +128,7 @@ def test_a_crystal_that_has_ordered_gains_no_colder_states(is_melt, lowest_K):
     limits_K = np.array([[1100.0, 1700, 1100, 1800], [1300, 1700, 1200, 1800]])
     sampled = SampledRange(2, np.array([0.1, 0.2]), limits_K)
     phase = SimpleNamespace(sampled=sampled, is_solution=True, is_melt=is_melt)
-    extended_K = _extend_limits_K(phase, SimpleNamespace(temperatures_K=(1000, 2000)), True)
+    extended_K = extend_limits_K(phase, SimpleNamespace(temperatures_K=(1000, 2000)), True)
     assert extended_K[:, :2].tolist() == [[1000, 2000], [lowest_K, 2000]]
 
 
@@ -153,13 +153,13 @@ def test_the_handbook_stands_beside_the_computed_melting():
     assert (latent.measured, latent.anchored) == (pytest.approx(11.3), None)
     exact = 1.1 * K * 1000 / KJ_MOL_EV
     assert abs(latent.computed.mean - exact) < 3 * latent.computed.sampling_error < 1
-    assert _measurements.look_up({"Na": 1, "Cl": 1}).latent_eV == pytest.approx(14.08 * KJ_MOL_EV)
-    assert _measurements.look_up({"P": 1}) is None
+    assert measurements.look_up({"Na": 1, "Cl": 1}).latent_eV == pytest.approx(14.08 * KJ_MOL_EV)
+    assert measurements.look_up({"P": 1}) is None
 
 
 def test_the_handbook_is_optional(monkeypatch):
     monkeypatch.setitem(sys.modules, "chemicals", None)
-    monkeypatch.setattr(_measurements, "_read_handbook", _measurements._read_handbook.__wrapped__)
+    monkeypatch.setattr(measurements, "read_handbook", measurements.read_handbook.__wrapped__)
     assert all(np.isnan(row.measured) for row in make_diagram("soft").comparisons)
     with pytest.raises(QuorumError, match="install the package chemicals"):
         make_diagram("soft").anchor({"Cu": "table"})
@@ -233,7 +233,7 @@ def test_the_volume_change_is_that_at_the_melting_point():
             exact_A3 = (12 + 5 * x) * np.exp((1 + phase.is_melt) * 5e-5 * kelvins)
             volumes_A3 = np.column_stack([rng.normal(exact_A3, 0.02), 0 * x + 0.02])
             phases.append(replace(phase, volumes_A3=volumes_A3))
-        found = _measure_expansion(replace(point, _balance=point._balance.substitute(phases)))
+        found = measure_expansion(replace(point, _balance=point._balance.substitute(phases)))
         scores.append((found.mean - 100 * np.expm1(5e-5 * point.mean)) / found.sampling_error)
     assert abs(np.mean(scores)) < 0.4 and 0.7 < np.std(scores) < 1.3
 

@@ -15,11 +15,11 @@ from matplotlib.text import Text
 
 from quorum_md import Diagram, QuorumError, figures
 from quorum_md.cli import main
-from quorum_md.diagram._domain import Domain
-from quorum_md.diagram._output.assessed import read_database
-from quorum_md.diagram._output.measured import read_points
-from quorum_md.diagram._output.mixing import list_enthalpies, make_mixing_figure
-from quorum_md.diagram._output.names import typeset
+from quorum_md.diagram.domain import Domain
+from quorum_md.diagram.output.assessed import read_database
+from quorum_md.diagram.output.measured import read_points
+from quorum_md.diagram.output.mixing import list_enthalpies, make_mixing_figure
+from quorum_md.diagram.output.names import typeset
 from quorum_md.errors import QuorumWarning
 
 CU_AG = Domain((700, 1700), (0, 0), ("Cu", "Ag"))

@@ -12,15 +12,15 @@ from scipy.optimize import minimize
 from scipy.special import xlogy
 
 from quorum_md import Diagram
-from quorum_md.diagram._antisites import Antisites, AntisiteSeries
-from quorum_md.diagram._bases import Constant
-from quorum_md.diagram._correction import Term
-from quorum_md.diagram._domain import SampledRange
-from quorum_md.diagram._equilibria import Equilibria
-from quorum_md.diagram._free_energy import ElementFractions
-from quorum_md.diagram._output.calphad import make_tdb_names
-from quorum_md.diagram._output.sublattices import _fit_above_bounds
-from quorum_md.diagram._surface import FRACTION, Surface, make_states
+from quorum_md.diagram.antisites import Antisites, AntisiteSeries
+from quorum_md.diagram.bases import Constant
+from quorum_md.diagram.correction import Term
+from quorum_md.diagram.domain import SampledRange
+from quorum_md.diagram.equilibria import Equilibria
+from quorum_md.diagram.free_energy import ElementFractions
+from quorum_md.diagram.output.calphad import make_tdb_names
+from quorum_md.diagram.output.sublattices import fit_above_bounds
+from quorum_md.diagram.surface import FRACTION, Surface, make_states
 
 sys.path.append(str(Path(__file__).parents[2] / "examples" / "12-validation"))
 from tdb_check import Comparison
@@ -100,7 +100,7 @@ def test_the_fit_above_bounds_is_the_constrained_minimum():
         lambda c: np.square(rows @ c - values).sum(), np.ones(4), constraints=constraint, tol=1e-12
     )
     assert np.abs(constraint["fun"](exact.x)).min() < 1e-8
-    assert _fit_above_bounds(rows, values, bound_rows, bounds) == pytest.approx(exact.x, abs=1e-5)
+    assert fit_above_bounds(rows, values, bound_rows, bounds) == pytest.approx(exact.x, abs=1e-5)
 
 
 def give_range(line, fractions, pair_eV):

@@ -13,11 +13,11 @@ from matplotlib.figure import Figure
 from scipy.optimize import brentq, fsolve
 
 from quorum_md import Diagram, QuorumError
-from quorum_md.diagram._bases import Constant
-from quorum_md.diagram._correction import Correction, Term
-from quorum_md.diagram._surface import Surface
-from quorum_md.verification import _correction, _phase_cells, verify_transitions
-from quorum_md.verification._table import table_of
+from quorum_md.diagram.bases import Constant
+from quorum_md.diagram.correction import Correction, Term
+from quorum_md.diagram.surface import Surface
+from quorum_md.verification import correction, phase_cells, verify_transitions
+from quorum_md.verification.output import table_of
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 import test_phases_quantum as quantum
@@ -37,7 +37,7 @@ from test_phases_dft import (
     tie_scores,
 )
 
-from quorum_md.phases._planning import job_kinds
+from quorum_md.phases.planning import job_kinds
 
 PRECISE = "[run]\natoms = 4000\ntimestep_factor = 0.1\n"
 RANGE = "temperatures_K = [1150, 1350]"
@@ -46,8 +46,8 @@ PURE_CRYSTALS = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for 
 
 @pytest.fixture
 def use(monkeypatch, tmp_path):
-    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)
     monkeypatch.chdir(tmp_path)
     return lambda models: use_in_memory(monkeypatch, models)
 
@@ -179,7 +179,7 @@ def test_a_transition_that_moves_beyond_the_melting_point_and_the_range_is_gone(
 
 def test_a_crystal_without_single_points_is_corrected_like_the_other_crystal(use, monkeypatch):
     """The mean correction of both measured phases would make bcc stable."""
-    monkeypatch.setattr("quorum_md.verification._transitions.list_rival_places", lambda *_: [])
+    monkeypatch.setattr("quorum_md.verification.transitions.list_rival_places", lambda *_: [])
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.498 + 0 * T)}
     use(models)
     diagram_of(Path(), FCC + BCC + MELT, RANGE, PRECISE)

@@ -14,8 +14,8 @@ import pytest
 from described_keys import undescribed
 from quorum_md import Diagram, QuorumError, combine
 from quorum_md.cli import main
-from quorum_md.diagram._file import _RECORDS, FORMAT, list_fields
-from quorum_md.tuning._targets import read_targets
+from quorum_md.diagram.file import FORMAT, RECORDS, list_fields
+from quorum_md.tuning.targets import read_targets
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 from made_up_phases import K, Model, diagram_of, use
@@ -80,9 +80,7 @@ def test_plot_combine_and_targets_take_a_diagram(diagram, name):
 
 def test_the_records_of_the_format_keep_their_fields():
     """After a release, other records or fields need a new version, and a conversion."""
-    lines = [
-        f"{name}: {' '.join(list_fields(record))}".strip() for name, record in _RECORDS.items()
-    ]
+    lines = [f"{name}: {' '.join(list_fields(record))}".strip() for name, record in RECORDS.items()]
     assert (
         lines == Path(__file__).with_name(f"format-{FORMAT.version}.txt").read_text().splitlines()
     )

@@ -9,11 +9,11 @@ import pytest
 from made_up_binaries import Alone, make_diagram, run, write_system
 
 from quorum_md import Diagram, combine
-from quorum_md._messages.reasons import Kind, Reason
+from quorum_md.base.reasons import Kind, Reason
 from quorum_md.cli import main
-from quorum_md.diagram._equilibria import Equilibria
-from quorum_md.diagram._output.doubts import list_doubts
-from quorum_md.diagram._output.summary import format_summary
+from quorum_md.diagram.equilibria import Equilibria
+from quorum_md.diagram.output.doubts import list_doubts
+from quorum_md.diagram.output.summary import format_summary
 
 SURVEY = Path(__file__).parents[2] / "examples" / "12-validation" / "binary_survey"
 

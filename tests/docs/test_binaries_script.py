@@ -12,8 +12,8 @@ from ase.build import bulk
 
 import quorum_md
 from quorum_md.cli import main
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.input import read_phases
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.input import read_phases
 
 FOLDER = Path(__file__).parents[2] / "examples" / "12-validation"
 sys.path.append(str(Path(__file__).parents[1] / "diagram"))

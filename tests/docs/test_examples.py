@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorum_md._io.outputs import FigureFile
+from quorum_md.base.outputs import FigureFile
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 ROW = r"^\| \[.+\]\((.+)\) \|(.+)\|(.+)\|(.*)\|$"

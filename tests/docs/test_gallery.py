@@ -12,7 +12,7 @@ import pytest
 from test_readme import dft_like_frames
 
 from lammps_tools import environment
-from quorum_md._io.text import read_text
+from quorum_md.base.text import read_text
 from quorum_md.cli import main
 
 GALLERY = Path(__file__).parents[2] / "docs" / "gallery"

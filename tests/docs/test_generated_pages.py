@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from described_keys import undescribed
-from quorum_md._parsing.toml_input import from_table
+from quorum_md.base.run_file import from_table
 from quorum_md.exchange.input import RemdInput, read_remd
 from quorum_md.exchange.records import JournalHeader, write_exchange_records
 from quorum_md.pinning.input import PinInput, read_pin

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from quorum_md.cli import COMMANDS, _leave_working_folder, main, parser_of
+from quorum_md.cli import COMMANDS, leave_working_folder, main, parser_of
 
 
 @pytest.mark.parametrize("command", ["", *COMMANDS])
@@ -57,6 +57,6 @@ def test_modules_of_the_working_folder(named, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path) if named else os.pathsep)
     monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
-    _leave_working_folder()
+    leave_working_folder()
     assert (str(tmp_path) in sys.path) == named
     assert os.environ["PYTHONPATH"] == (str(tmp_path) if named else "")

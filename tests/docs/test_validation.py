@@ -17,8 +17,8 @@ from ase.calculators.eam import EAM
 from PIL import Image
 from scipy.signal import lfilter
 
-from quorum_md._from_dft.output.teachers import SURVEYED, describe_typical_miss
-from quorum_md.phases._blocks.reference import of_fluid_eV
+from quorum_md.learning.diagrams.teachers import SURVEYED, describe_typical_miss
+from quorum_md.phases.blocks.reference import of_fluid_eV
 from quorum_md.pinning.input import read_pin
 
 ROOT = Path(__file__).parents[2]

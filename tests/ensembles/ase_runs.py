@@ -17,7 +17,7 @@ from ase.md.nptberendsen import NPTBerendsen
 from ase.md.nvtberendsen import NVTBerendsen
 from ase.md.verlet import VelocityVerlet
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 from . import geometry, plan, springs
 from .exact import State

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 from .exact import State, Terms, list_arrangements, list_cells, sum_terms
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 # These constants are not those of the product, so that a wrong one there would show.
 BOLTZMANN_EV_K = 8.617333262e-5

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 from . import biases, plan, springs
 from .exact import State

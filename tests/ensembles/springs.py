@@ -11,7 +11,7 @@ from itertools import product
 
 import numpy as np
 
-from quorum_md.arrays import Array
+from quorum_md.base.arrays import Array
 
 from .exact import N_SITES, State, Terms, list_arrangements, list_cells, sum_terms
 from .geometry import BONDS, count_unlike_bonds, locate_atoms

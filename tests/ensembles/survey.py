@@ -25,8 +25,8 @@ if __name__ == "__main__":
 from ensembles import ase_runs, biases, ipi_runs, lammps_runs, plan, remd_runs
 from ensembles.table import IN_IPI, Combination, draw_combination, list_expected_kinds
 from quorum_md import cli
-from quorum_md._io.files import write_atomically
-from quorum_md._processes.plumed import find_kernel
+from quorum_md.base.files import write_atomically
+from quorum_md.base.plumed import find_kernel
 
 _PROGRAMS = {
     "lammps": lammps_runs,

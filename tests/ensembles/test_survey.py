@@ -7,7 +7,7 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from quorum_md._messages.reasons import Kind
+from quorum_md.base.reasons import Kind
 
 from . import cluster, ipi_runs, plan, report, springs, survey
 from .exact import State

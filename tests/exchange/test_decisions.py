@@ -6,7 +6,7 @@ from itertools import permutations
 import numpy as np
 import pytest
 
-from quorum_md._physics.ladders import SCHEMES, Exchange, reduced_energies
+from quorum_md.averages.ladders import SCHEMES, Exchange, reduced_energies
 from quorum_md.errors import QuorumError
 from quorum_md.units import BOLTZMANN_EV_K
 

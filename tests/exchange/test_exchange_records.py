@@ -9,7 +9,7 @@ import pytest
 
 from exact_series import ar1, assert_unit_normal
 from exchange_rows import FREEDOM, KELVIN, carried_order, harmonic_rows, write_journal
-from quorum_md.averages.reweighting import _OF_DRIFT
+from quorum_md.averages.reweighting import OF_DRIFT
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import (
@@ -19,7 +19,7 @@ from quorum_md.exchange.records import (
     state_run,
     write_exchange_records,
 )
-from quorum_md.runs._assembly import _transient
+from quorum_md.runs.assembly import count_transient_frames
 from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.read import read_records
@@ -248,7 +248,7 @@ def test_an_early_outlier_of_any_replica_belongs_to_the_start(state):
     run = state_run(NAME, header, rows, state)
     result = run.reweight("heat_capacity")
     assert "bad_start" in result.reason_kinds
-    assert 9 <= _transient(run) < 20
+    assert 9 <= count_transient_frames(run) < 20
 
 
 def test_replicas_that_relax_together_drift():
@@ -261,7 +261,7 @@ def test_replicas_that_relax_together_drift():
             rows["columns"][..., 0] += size * np.exp(-np.arange(400) / 130)[:, None]
             runs = [state_run(NAME, header, rows[10 * s :], s) for s in range(4)]
             result = pooled(runs, 345.0).reweight("order")
-            n_drifting[k] += "drift" in result.reason_kinds or _OF_DRIFT in result.notes
+            n_drifting[k] += "drift" in result.reason_kinds or OF_DRIFT in result.notes
     assert n_drifting[0] <= 1 and n_drifting[1] >= 12  # a larger drift counts as a short run
 
 

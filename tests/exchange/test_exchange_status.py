@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from exchange_rows import FREEDOM, KELVIN, harmonic_rows, mixing_of, write_journal
-from quorum_md._physics.ladders import acceptance
+from quorum_md.averages.ladders import acceptance
 from quorum_md.cli import main
 from quorum_md.exchange.records import JournalHeader, read_rows
 from quorum_md.exchange.report import (

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from exchange_rows import harmonic_rows, write_journal
-from quorum_md._io.files import lock
+from quorum_md.base.files import lock
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import Journal, read_rows, reduced_matrix
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from pymbar import MBAR
 
-from quorum_md._physics.ladders import SCHEMES, Exchange, reduced_energies
+from quorum_md.averages.ladders import SCHEMES, Exchange, reduced_energies
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA
 
 

@@ -9,7 +9,7 @@ import pytest
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import RESTART
 from quorum_md.exchange.run import MAGIC, CheckpointFolder
-from quorum_md.lammps._forces import read_forces, write_forces
+from quorum_md.lammps.restart_forces import read_forces, write_forces
 
 
 def write(checkpoints, attempt, end=MAGIC):

@@ -5,8 +5,8 @@ import os
 import numpy as np
 import pytest
 
-from quorum_md._messages.checks import duration_s
-from quorum_md._processes.mpi import choose_gpu
+from quorum_md.base.checks import duration_s
+from quorum_md.base.mpi import choose_gpu
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import check_scripts, read_remd, script_identity

@@ -8,13 +8,14 @@ import numpy as np
 import pytest
 
 import forked
-from quorum_md._io.files import read_json
+from quorum_md.base.files import read_json
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.exchange._inner import check_scripts, read_remd, try_states
+from quorum_md.exchange.check import try_states
+from quorum_md.exchange.input import check_scripts, read_remd
 from quorum_md.lammps import plugin
-from quorum_md.runs._ensemble_checks import check_ensemble
-from quorum_md.runs._sampling import Sampling
+from quorum_md.runs.ensemble_checks import check_ensemble
 from quorum_md.runs.read import read_records
+from quorum_md.runs.sampling import Sampling
 from remd_tools import box, change, environment, remd, rows, write_run
 
 PAIR = "pair_style morse 3.3\npair_coeff * * 0.35 1.5 2.55\ntimestep 0.004\n"
@@ -237,8 +238,8 @@ def run_unchecked(folder):
     program = (
         "import sys\n"
         "from quorum_md.cli import main\n"
-        "from quorum_md.exchange import _rehearsal, layout\n"
-        "layout.judge = lambda *_, **__: _rehearsal.Judgement()\n"
+        "from quorum_md.exchange import rehearsal, layout\n"
+        "layout.judge = lambda *_, **__: rehearsal.Judgement()\n"
         "layout.LammpsStates._find_changes = lambda _: ''\n"
         "sys.exit(main(['remd', 'run.toml']))\n"
     )

@@ -9,9 +9,9 @@ import pytest
 from exact_series import assert_unit_normal
 from quorum_md.analysis import average, load_runs
 from quorum_md.errors import QuorumError
-from quorum_md.exchange._windows import StateBiases
 from quorum_md.exchange.input import check_scripts, read_remd
-from quorum_md.exchange.records import JournalHeader, _add_window, state_run
+from quorum_md.exchange.records import JournalHeader, add_window, state_run
+from quorum_md.exchange.windows import StateBiases
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.run import Bias
 from quorum_md.units import KCAL_MOL_EV, thermal_energy_eV
@@ -218,7 +218,7 @@ def draw_windows(kelvins, n_runs, n_attempts=600, memory=0.7, seed=1, lowest=-0.
 def pool(header, rows):
     by_state = [(Bias("fix pull (spring)", "f_pull", True, str(s)),) for s in range(5)]
     biases = SimpleNamespace(by_state=by_state, are_windows=True)
-    states = [_add_window(state_run("r", header, rows, s), biases, rows, s) for s in range(5)]
+    states = [add_window(state_run("r", header, rows, s), biases, rows, s) for s in range(5)]
     freed = [without_bias(x, x.table.column("f_pull").values, "f_pull") for x in states]
     return pooled(freed, 400.0)
 

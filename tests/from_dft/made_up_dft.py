@@ -19,16 +19,13 @@ from ase.io import read, write
 from made_up_phases import Alone, K
 from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample, ignore_deficits
 
-from quorum_md._active_learning import fitter
-from quorum_md._dft import batch, jobs, labeller
-from quorum_md._from_dft import start
-from quorum_md._from_dft.result import free_energies
-from quorum_md._from_dft.rounds import loop
-from quorum_md._from_dft.sampling import runs
 from quorum_md.cli import main
+from quorum_md.learning.common import fitter
+from quorum_md.learning.diagrams import cell_runs, free_energies, loop, start
+from quorum_md.models.dft import jobs, labeller
 from quorum_md.models.potential import find_model
 from quorum_md.phases import run
-from quorum_md.verification import _correction, _phase_cells
+from quorum_md.verification import correction, phase_cells
 
 HOT_SCRIPT = 'KEY = "electronic_temperature_K"\ncalculator = None\n'
 VOLUME_A3 = 12.0
@@ -126,7 +123,7 @@ def draw_short_run(_, name, phase, atoms, kelvin, pressure_GPa, seed):
     frames = [atoms.copy() for _ in range(6)]
     for number, frame in enumerate(frames):
         frame.rattle(0.1, seed + number)
-    return runs.Outcome(frames, False, phase.is_melt or kelvin < 1600)
+    return cell_runs.Outcome(frames, False, phase.is_melt or kelvin < 1600)
 
 
 def install(monkeypatch, models, dft):
@@ -144,7 +141,7 @@ def install(monkeypatch, models, dft):
 
     made_up_phases.use(monkeypatch, models)
     monkeypatch.setattr(jobs.Job, "_run_command", lambda job, _: dft.run_job(job))
-    monkeypatch.setattr(batch, "side_by_side", run_batch)
+    monkeypatch.setattr(labeller, "side_by_side", run_batch)
     monkeypatch.setattr(labeller, "check_label_units", lambda *_: None)  # the forces are random
     monkeypatch.setattr(start, "check_programs", lambda _: None)
     monkeypatch.setattr(loop.DiagramLoop, "_prepare", lambda *_, **__: None)
@@ -152,10 +149,10 @@ def install(monkeypatch, models, dft):
     for module in (loop, fitter):
         monkeypatch.setattr(module, "load_potential", lambda _: Committee())
     monkeypatch.setattr(loop, "atoms_by_time", lambda *_: (32, 60.0))
-    monkeypatch.setattr(runs.ShortRuns, "_run", draw_short_run)
+    monkeypatch.setattr(cell_runs.ShortRuns, "_run", draw_short_run)
     monkeypatch.setattr(free_energies, "run_as_child", lambda path, *_: run(str(path), Alone()))
-    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)
     Path("dft.py").write_text("calculator = None\n" if dft.fixed_kT_eV else HOT_SCRIPT)
 
 

@@ -17,39 +17,39 @@ from ase.io import read, write
 from dft_tools import change
 
 from described_keys import undescribed
-from quorum_md._active_learning import programs
-from quorum_md._active_learning.fitter import Fitter, judges
-from quorum_md._active_learning.melts import (
+from quorum_md.base.cores import Limit
+from quorum_md.base.files import read_json, write_json
+from quorum_md.base.reasons import Kind, Reason
+from quorum_md.cli import main
+from quorum_md.cli.html import phases_from_dft, training
+from quorum_md.cli.html.phases import describe_search, tabulate_search
+from quorum_md.cli.html.training import calculator_of
+from quorum_md.diagram.boundaries.hull import measure_above_hull_eV
+from quorum_md.errors import QuorumError
+from quorum_md.learning.common import programs
+from quorum_md.learning.common.cells import (
     mixed_melts,
     neighbour_distances_A,
     packed_melts,
     with_collisions,
 )
-from quorum_md._active_learning.reference import make_reference
-from quorum_md._dft.labeller import OutOfTime
-from quorum_md._dft.reference import Reference
-from quorum_md._from_dft.crystals.statics import Static
-from quorum_md._from_dft.input import RunTable, read_diagram
-from quorum_md._from_dft.output import report
-from quorum_md._from_dft.result.free_energies import FreeEnergies, NoDiagram
-from quorum_md._from_dft.result.steps import Step, choose_step
-from quorum_md._from_dft.result.verified import VerifiedDiagram
-from quorum_md._from_dft.sampling.cells import Cells
-from quorum_md._from_dft.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
-from quorum_md._io.files import read_json, write_json
-from quorum_md._messages.reasons import Kind, Reason
-from quorum_md._processes.cores import Limit
-from quorum_md._report import phases_from_dft, training
-from quorum_md._report.search import describe_search, tabulate_search
-from quorum_md._report.training import calculator_of
-from quorum_md.cli import main
-from quorum_md.diagram._boundaries.hull import measure_above_hull_eV
-from quorum_md.errors import QuorumError
+from quorum_md.learning.common.fitter import Fitter, judges
+from quorum_md.learning.common.tables import make_reference
+from quorum_md.learning.diagrams import report
+from quorum_md.learning.diagrams.cells import Cells
+from quorum_md.learning.diagrams.crystals import Static
+from quorum_md.learning.diagrams.free_energies import FreeEnergies, NoDiagram
+from quorum_md.learning.diagrams.input import RunTable, read_diagram
+from quorum_md.learning.diagrams.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
+from quorum_md.learning.diagrams.steps import Step, choose_step
+from quorum_md.learning.diagrams.verified import VerifiedDiagram
+from quorum_md.models.dft.labeller import OutOfTime
+from quorum_md.models.dft.reference import Reference
 from quorum_md.phases import analyse
-from quorum_md.phases._search import search
-from quorum_md.phases._search.by_reference import searched
-from quorum_md.phases._system.prototypes import PROTOTYPES, elements_in, prototypes_of
-from quorum_md.verification._cells import shuffled
+from quorum_md.phases.search import search
+from quorum_md.phases.search.by_reference import searched
+from quorum_md.phases.system.prototypes import PROTOTYPES, elements_in, prototypes_of
+from quorum_md.verification.cells import shuffled
 
 STORED = Path(__file__).parents[1] / "stored"
 TEACHER = "from ase.calculators.emt import EMT\n\ndef calculator(atoms):\n    return EMT()\n"
@@ -202,7 +202,7 @@ def test_other_commands_and_launchers_are_sent_on(prepare, capsys, monkeypatch):
 def test_a_missing_mpi_library_is_found_before_any_calculation(prepare, capsys, monkeypatch):
     folder = prepare(DFT + COPPER)
     (folder / "mpi4py.py").write_text("raise RuntimeError('cannot load MPI library')")
-    monkeypatch.setattr(programs, "_has_mpi", programs._has_mpi.__wrapped__)
+    monkeypatch.setattr(programs, "has_mpi", programs.has_mpi.__wrapped__)
     assert main(["phases", "phases.toml"]) == 2
     assert "MPI library is missing" in capsys.readouterr().err and not (folder / "phases").exists()
 
@@ -312,7 +312,7 @@ def test_the_volume_of_dft_is_found_from_afar_at_both_pressures(prepare):
 
 
 def test_every_prototype_has_its_space_group_and_composition():
-    from quorum_md._material.symmetry import symmetry_of
+    from quorum_md.structures.symmetry import symmetry_of
 
     built = {x.name: x.built(["Ti", "O", "Sr"]) for x in PROTOTYPES}
     assert [symmetry_of(built[x.name]).number for x in PROTOTYPES] == [x.group for x in PROTOTYPES]
@@ -329,7 +329,7 @@ def test_the_hull_is_that_of_all_mixtures():
 
 
 def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
-    monkeypatch.setattr("quorum_md.phases._system.prototypes.PROTOTYPES", PROTOTYPES[:2])
+    monkeypatch.setattr("quorum_md.phases.system.prototypes.PROTOTYPES", PROTOTYPES[:2])
     folder = prepare(f'{DFT}[search]\nformula = "Cu"\nfiles = ["mine.cif"]\nabove_hull_meV = 5')
     write("mine.cif", bulk("Cu", "bct", 2.65, c=3.45, orthorhombic=False))
     file, said = read_diagram("phases.toml"), []
@@ -348,7 +348,7 @@ def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
     change("phases.toml", "= 5", "= 50")
     assert [*search.kept_search(read_diagram("phases.toml")).phases] == ["mine", "bcc", "melt"]
     loop = loop_of()
-    (sentence,) = describe_search(loop.search, phases_from_dft._reference_of(loop))
+    (sentence,) = describe_search(loop.search, phases_from_dft.reference_of(loop))
     assert "2 common prototypes and 1 given structure" in sentence.text
     assert "within 50 meV" in sentence.text and "the calculator EMT at 0 GPa" in sentence.text
     taken = {x.cells[0]: x.cells[-1] for x in tabulate_search(loop.search)[0].rows}
@@ -380,7 +380,7 @@ def test_a_report_names_the_calculator_of_its_file(tmp_path, monkeypatch, code, 
     assert main(["new", "phases", "--formula", "Cu", "--code", code]) == 0
     assert calculator_of(file := read_diagram("phases.toml")) == name
     monkeypatch.setattr(training, "fitted_cutoff_A", lambda _: 5.0)
-    monkeypatch.setattr(training, "_needs_kspace", lambda _: code == "aims")
+    monkeypatch.setattr(training, "needs_kspace", lambda _: code == "aims")
     sentence, on_network, _ = training.methods_of_training(file, tmp_path / "model.pt", 16, 2, 100)
     assert [x.key for x in sentence.papers] == cited
     assert ("Ewald" in on_network.text) == (code == "aims")
@@ -733,7 +733,7 @@ def test_the_ranks_share_the_calculations_of_a_model_on_the_cpu(
 ):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", gpus)
     limit = Limit(128, "")
-    monkeypatch.setattr("quorum_md._active_learning.reference.find_rank_limit", lambda: limit)
+    monkeypatch.setattr("quorum_md.learning.common.tables.find_rank_limit", lambda: limit)
     prepare(f"{DFT}{keys}\n{COPPER}[run]\nranks = {ranks}\n", TEACHER + source)
     reference = make_reference(read_diagram("phases.toml"))
     assert reference.n_parallel == n_parallel and not reference.is_queued

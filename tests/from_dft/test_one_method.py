@@ -10,9 +10,9 @@ from made_up_phases import MASSES
 from test_phases_dft import FCC, MELT, ZEROS_EV
 from test_phases_loop import prepare  # noqa: F401
 
-from quorum_md._compat import default_moments
-from quorum_md._dft.reference import Reference
 from quorum_md.cli import main
+from quorum_md.migrations import default_moments
+from quorum_md.models.dft.reference import Reference
 
 NICKEL = (FCC + MELT).replace("Cu", "Ni")
 LABELS = Path("phases/labels.extxyz")

@@ -19,11 +19,11 @@ from test_phases_pseudo_binary import MELT as MOLTEN_SALT
 from test_phases_pseudo_binary import SALT, make_salts, use_salts
 
 from described_keys import undescribed
-from quorum_md._from_dft.result.free_energies import NoDiagram, _check_transitions
-from quorum_md._from_dft.sampling.runs import ShortRuns
 from quorum_md.cli import main
+from quorum_md.learning.diagrams.cell_runs import ShortRuns
+from quorum_md.learning.diagrams.free_energies import NoDiagram, check_transitions
 from quorum_md.phases import run
-from quorum_md.phases._inner import read_fitted_diagram
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 METAL = {"fcc": 0.3, "melt": 0.8}  # states per eV and atom
@@ -58,7 +58,7 @@ def test_a_range_without_melting_is_the_fault_of_whoever_chose_it(
     fitted = read_fitted_diagram(path)
     object.__setattr__(fitted.system, "finds_range", finds_range)
     with pytest.raises(NoDiagram, match="would cross near") as caught:
-        _check_transitions(fitted)
+        check_transitions(fitted)
     assert caught.value.needs_data == finds_range
     assert [*caught.value.expected_K] == pytest.approx([1250] * finds_range, abs=50)
 

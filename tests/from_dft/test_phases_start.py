@@ -13,15 +13,15 @@ from made_up_dft import MadeUpDft, run_phases
 from made_up_phases import rms
 from test_phases_loop import QUEUE, find_melting_point_K, prepare  # noqa: F401
 
-from quorum_md._active_learning.reference import make_reference
-from quorum_md._dft import jobs
-from quorum_md._dft.labeller import NeedsPerson
-from quorum_md._dft.naming import name_method
-from quorum_md._from_dft.committee.transfer import Transfer
-from quorum_md._from_dft.input import make_start_file, read_diagram
-from quorum_md._from_dft.output import report
 from quorum_md.cli import main
-from quorum_md.phases._search.by_reference import searched
+from quorum_md.learning.common.tables import make_reference
+from quorum_md.learning.diagrams import report
+from quorum_md.learning.diagrams.input import make_start_file, read_diagram
+from quorum_md.learning.diagrams.transfer import Transfer
+from quorum_md.models.dft import jobs
+from quorum_md.models.dft.code import name_method
+from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.phases.search.by_reference import searched
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 START = 'start = "start.py:calculator"'

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from quorum_md import errors
-from quorum_md._io.files import GrowingFile, Stop, replacing, write_atomically
+from quorum_md.base.files import GrowingFile, Stop, replacing, write_atomically
 from quorum_md.errors import QuorumError, progress
 
 
@@ -32,7 +32,7 @@ def test_progress_in_a_log(capsys, monkeypatch):
 
 KILLED = """
 import os, signal, sys
-from quorum_md._io.files import replacing
+from quorum_md.base.files import replacing
 with replacing(sys.argv[1]) as stream:
     stream.write(bytes(10**6))
     stream.flush()

@@ -13,8 +13,8 @@ from quorum_md.errors import QuorumError
 from quorum_md.ipi.client import Client
 from quorum_md.ipi.model import IpiModel
 from quorum_md.ipi.run import SamplingRun
-from quorum_md.runs._ipi_clients import _are_unequal
 from quorum_md.runs.ipi import load_run
+from quorum_md.runs.ipi.clients import are_unequal
 from swap_tools import OURS, write_start
 
 WELLS = """
@@ -176,9 +176,9 @@ def test_another_model_continues_a_run_of_plain_i_pi(second, options, levels):
 
 def test_beads_differ_by_a_small_offset_and_not_by_slow_noise():
     noise = np.random.default_rng(0).normal(size=(600, 200))
-    assert _are_unequal(noise[:, :1] + 0.5, 0.0)
-    assert not _are_unequal(noise, 0.0)
-    assert not _are_unequal(lfilter([1], [1, -0.9], noise, axis=0)[-40:], 0.0)
+    assert are_unequal(noise[:, :1] + 0.5, 0.0)
+    assert not are_unequal(noise, 0.0)
+    assert not are_unequal(lfilter([1], [1, -0.9], noise, axis=0)[-40:], 0.0)
 
 
 def test_a_model_that_writes_a_log_stays_the_same_model():

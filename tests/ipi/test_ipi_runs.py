@@ -31,10 +31,10 @@ from ipi_tools import (
     start,
     system,
 )
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.cli import main
 from quorum_md.models.load import load_potential
-from quorum_md.runs.ipi import _states_linear_members
+from quorum_md.runs.ipi import states_linear_members
 from quorum_md.units import HARTREE_EV
 from swap_tools import toy, write_start
 
@@ -151,7 +151,7 @@ def test_members_from_all_weights_are_there_at_the_steps_that_print_them(tmp_pat
     exact = [x.member_energies_eV for x in load_potential("nbmotaw3").evaluate(frames)]
     assert steps.tolist() == [0, 5, 10] and len(frames[0]) == len(atoms)
     np.testing.assert_allclose(members * HARTREE_EV, exact, rtol=0, atol=2e-4)
-    assert _states_linear_members(tmp_path / "simulation.out") == (program[0] == "quorum")
+    assert states_linear_members(tmp_path / "simulation.out") == (program[0] == "quorum")
 
 
 REPLACEMENTS = {"model: nbmotaw3": "model: model.pt", "<total_steps> 10000": "<total_steps> 20"}

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from quorum_md.ipi._ring_polymers import Conditions, RingPolymers
+from quorum_md.ipi.ring_polymers import Conditions, RingPolymers
 
 CELL_A = np.diag([8.0, 9.0, 10.0])
 

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from lammps_tools import LMP, NIOBIUM, environment
-from quorum_md._processes import native, programs
+from quorum_md.base import native, programs
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.lammps import _program, _trial, plugin
+from quorum_md.lammps import plugin, trial
+from quorum_md.lammps import program as lammps_program
 
 HELP = """
 Large-scale Atomic/Molecular Massively Parallel Simulator - 22 Jul 2025 - Update 5
@@ -124,18 +125,18 @@ def test_headers_come_from_the_wheel_of_the_same_update(tmp_path, monkeypatch):
             wheel.writestr(f"lammps-{version}.dist-info/WHEEL", "Wheel-Version: 1.0\n")
             for name in ("lammps.h", "pair.h"):
                 wheel.writestr(f"lammps/include/lammps/{name}", version)
-    program = _program.ask(installed(tmp_path / "lammps"))
-    assert _program.fetch_headers(program) == "2025.7.22.5.0"
-    assert (_program.wheel_folder(program) / "pair.h").read_text() == "2025.7.22.5.0"
+    program = lammps_program.ask(installed(tmp_path / "lammps"))
+    assert lammps_program.fetch_headers(program) == "2025.7.22.5.0"
+    assert (lammps_program.wheel_folder(program) / "pair.h").read_text() == "2025.7.22.5.0"
 
 
 def test_the_trial_sees_a_wrong_number(tmp_path, monkeypatch):
     for name, value in environment().items():
         monkeypatch.setenv(name, value)
-    _trial.try_plugin(LMP, str(plugin.build()))
+    trial.try_plugin(LMP, str(plugin.build()))
     wrong = script(tmp_path / "lmp", f"sed -i s/AT=2/AT=2.01/ bias.dat; exec '{LMP}' \"$@\"")
     with pytest.raises(QuorumError, match="the energy in LAMMPS differs from that in Python"):
-        _trial.try_plugin(wrong, str(plugin.build()))
+        trial.try_plugin(wrong, str(plugin.build()))
 
 
 def test_a_plugin_that_fails_its_trial_is_not_kept(tmp_path, monkeypatch):
@@ -146,7 +147,7 @@ def test_a_plugin_that_fails_its_trial_is_not_kept(tmp_path, monkeypatch):
     def fails(*_):
         raise QuorumError("a force differs")
 
-    monkeypatch.setattr(_trial, "try_plugin", fails)
+    monkeypatch.setattr(trial, "try_plugin", fails)
     with pytest.raises(QuorumError, match=r"\(a force differs\); .* with --source DIR"):
         plugin.build(lmp=lmp)
     assert not plugin.build_folder(lmp).exists()
@@ -170,7 +171,7 @@ def test_a_plugin_in_the_path_of_lammps_serves(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("LAMMPS_PLUGIN_PATH", "elsewhere:build")
     assert plugin.is_built() and main(["lammps", "path"]) == 0
     assert capsys.readouterr().out.strip() == str(tmp_path / "build")
-    plugin._announce()  # for jobs in other folders
+    plugin.announce()  # for jobs in other folders
     assert os.environ["LAMMPS_PLUGIN_PATH"] == f"{tmp_path}/elsewhere:{tmp_path}/build"
 
 
@@ -194,7 +195,7 @@ assert lammps.lammps(cmdargs=["-log", "none"]).has_style("pair", "quorum")
 def test_one_build_serves_all_users(tmp_path, monkeypatch):
     """They need no compiler and no cache, for LAMMPS, i-PI or ASE."""
     plugin.build()
-    monkeypatch.setattr(native, "_SHARED", tmp_path / "libs")
+    monkeypatch.setattr(native, "SHARED", tmp_path / "libs")
     before = os.umask(0o077)
     try:
         assert main(["lammps", "build", "--shared"]) == 0
@@ -205,7 +206,7 @@ def test_one_build_serves_all_users(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", "/dev/null")
     monkeypatch.setenv("CXX", "no-such-compiler")
     assert Path(plugin.plugin_folder()).parent == tmp_path / "libs"
-    for library in (native.open_order_library(), native._open_kernel_library()):
+    for library in (native.open_order_library(), native.open_kernel_library()):
         assert Path(library._name).parents[1] == tmp_path / "libs"
     assert plugin.build() == plugin.build_folder()
     with pytest.raises(QuorumError, match="is built for all users; its owner can give --shared"):
@@ -249,14 +250,14 @@ def test_lammps_in_python_needs_no_import_of_mpi4py():
 
 
 def test_cores_and_files_without_the_calls_of_linux(tmp_path, monkeypatch):
-    from quorum_md._io.files import write_atomically
-    from quorum_md.models.committee import _scratch_file
+    from quorum_md.base.files import write_atomically
+    from quorum_md.models.committee import scratch_file
 
     for name in ("sched_getaffinity", "O_TMPFILE", "memfd_create"):
         monkeypatch.delattr(os, name)
     assert programs.n_cores() == os.cpu_count()
     write_atomically(tmp_path / "a", "text")
     assert [path.read_text() for path in tmp_path.iterdir()] == ["text"]
-    with _scratch_file() as (file, name):
+    with scratch_file() as (file, name):
         Path(name).write_text("model")
         assert file.read() == b"model"

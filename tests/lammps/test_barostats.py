@@ -8,9 +8,9 @@ import pytest
 
 import lammps
 from lammps_tools import run_lammps
-from quorum_md._messages.reasons import full_sentences
 from quorum_md.averages.timeseries import variance_of_mean
-from quorum_md.runs._ensemble_checks import heat_ratio, work_ratio
+from quorum_md.base.reasons import full_sentences
+from quorum_md.runs.ensemble_checks import heat_ratio, work_ratio
 from quorum_md.runs.lammps import load_run
 
 INPUTS = Path(__file__).parents[2] / "inputs" / "lammps"

@@ -15,8 +15,8 @@ from lammps_tools import (
     run_one_by_one,
     write_data,
 )
-from quorum_md._io.files import sha256_of
-from quorum_md._processes.native import cache_folder, source_folder
+from quorum_md.base.files import sha256_of
+from quorum_md.base.native import cache_folder, source_folder
 from quorum_md.lammps import plugin as lammps_plugin
 from quorum_md.models import load_potential
 from quorum_md.models.probe import is_known

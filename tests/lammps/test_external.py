@@ -9,7 +9,7 @@ from ase.calculators.lj import LennardJones
 import forked
 from lammps_structures import structures
 from lammps_tools import NKTV2P, write_data
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.external import attach
 from quorum_md.lammps.replica import check_masses

@@ -12,10 +12,10 @@ import pytest
 import torch
 
 from lammps_tools import run_lammps
-from quorum_md._processes.mpi import run_on_all
-from quorum_md._processes.native import need_compiler
+from quorum_md.base.mpi import run_on_all
+from quorum_md.base.native import need_compiler
 from quorum_md.cli import main
-from quorum_md.errors import _LAUNCHED_FROM, QuorumError
+from quorum_md.errors import LAUNCHED_FROM, QuorumError
 from quorum_md.lammps.evaluate import choose_gpu
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential
@@ -93,7 +93,7 @@ def test_a_numbered_device_is_not_hidden_from_any_rank(
 ):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "4,5")
     monkeypatch.setenv("MPI_LOCALRANKID", "1")
-    monkeypatch.setenv(_LAUNCHED_FROM, "log")
+    monkeypatch.setenv(LAUNCHED_FROM, "log")
     (tmp_path / "in.toml").write_text(f'[potential]\ndevice = "{device}"\n')
     assert main([*words, str(tmp_path / "in.toml")]) == 2  # it has no model
     assert os.environ["CUDA_VISIBLE_DEVICES"] == visible

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from lammps_tools import BIN, LMP, environment, run_lammps
-from quorum_md._processes import native
-from quorum_md._processes.native import _TABLES_SOURCES, need_compiler
+from quorum_md.base import native
+from quorum_md.base.native import TABLES_SOURCES, need_compiler
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin as lammps_plugin
@@ -330,7 +330,7 @@ def test_every_source_is_part_of_a_library(tmp_path):
     """CMake builds what `quorum lammps build` does, and configuring finds what it needs."""
     text = (ROOT / "lammps_plugin" / "CMakeLists.txt").read_text()
     units = set(re.findall(r"src/(\w+\.cpp)", text))
-    units |= {*_TABLES_SOURCES}  # only Python loads this library
+    units |= {*TABLES_SOURCES}  # only Python loads this library
     assert units == {path.name for path in SOURCES.glob("*.cpp")}
     included = re.findall(
         r'#include "(.*\.cpp)"', "".join(p.read_text() for p in SOURCES.rglob("*.cpp"))

@@ -9,7 +9,7 @@ from lammps_tools import NIOBIUM, run_lammps
 from morse_members import read_counts, write_members
 from quorum_md.errors import QuorumWarning
 from quorum_md.models import load_potential
-from quorum_md.models._loaded import LoadedModel, load_once
+from quorum_md.models.loaded import LoadedModel, load_once
 from toy_models import LennardJones, export
 
 SINGLE = "from ase.calculators.emt import EMT\nmembers = EMT()\n"

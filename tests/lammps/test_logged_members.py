@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 
 from lammps_tools import run_lammps
-from quorum_md.averages._linear_members import are_linear
+from quorum_md.averages.members import are_linear
 from quorum_md.models import load_potential
-from quorum_md.runs._member_kind import restore_mark
 from quorum_md.runs.lammps.log import read_log, with_scripts
+from quorum_md.runs.members import restore_mark
 
 MODEL = "nbmotaw3"  # its members are computed only at some steps
 STYLE = f"pair_style quorum {MODEL} outside ignore\npair_coeff * * Nb W"

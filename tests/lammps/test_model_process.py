@@ -31,7 +31,7 @@ def test_the_routine_lines_of_tensorflow_are_hidden_but_not_the_words_of_a_crash
         "DeePMD-kit: Cannot find libcudart.so.12",
         "E0000 00:00:1.5 21462 op.cc:1] out of memory",
     ]
-    program = "import os, sys; from quorum_md.lammps._chatter import hide_chatter; hide_chatter(); "
+    program = "import os, sys; from quorum_md.lammps.chatter import hide_chatter; hide_chatter(); "
     program += "os.write(2, sys.argv[1].encode()); os._exit(1)"
     for gpus, shown in (("", lines[2:]), ("0", lines[1:])):
         variables = os.environ | {"CUDA_VISIBLE_DEVICES": gpus}

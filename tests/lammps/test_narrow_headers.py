@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from quorum_md._processes import native
+from quorum_md.base import native
 from quorum_md.lammps import plugin
 
 

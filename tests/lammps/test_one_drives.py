@@ -17,14 +17,14 @@ import remd_tools
 from lammps_tools import NIOBIUM, run_lammps
 from morse_members import choose_keys, read_counts, write_members
 from quorum_md import phases
-from quorum_md._material.potential import PotentialTable, _of_model
 from quorum_md.analysis import load_runs
 from quorum_md.cli import main
-from quorum_md.diagram._free_energy import compute_momentum_term_eV
+from quorum_md.diagram.free_energy import compute_momentum_term_eV
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
+from quorum_md.lammps.potential import PotentialTable, of_model
 from quorum_md.models import Calibrated, load_potential
-from quorum_md.models._one_drives import choose_driver
+from quorum_md.models.one_member import choose_driver
 from quorum_md.models.potential import Question
 from quorum_md.pinning.jobs import read_job
 from quorum_md.units import BOLTZMANN_EV_K as K
@@ -98,7 +98,7 @@ def test_keys_that_do_not_fit(keys):
 
 def test_a_run_may_continue_on_another_device_but_not_with_another_driver(tmp_path):
     plain, placed, driven = (
-        _of_model(tmp_path, PotentialTable("m*.pt", elements=("Ar",), **keys))
+        of_model(tmp_path, PotentialTable("m*.pt", elements=("Ar",), **keys))
         for keys in ({}, {"device": "cuda"}, {"driven_by": 0})
     )
     assert "device cuda" in placed.text and "device cuda" in placed.commands[0]

@@ -11,7 +11,7 @@ import pytest
 
 from lammps_tools import BIN
 from quorum_md.lammps import plugin
-from quorum_md.lammps.scripts import _names_plugin
+from quorum_md.lammps.scripts import names_plugin
 
 ROOT = Path(__file__).parents[2]
 NEWS = "building pair_style quorum again"
@@ -38,7 +38,7 @@ def start(tmp_path, monkeypatch):
     built = plugin.build()
     cache = tmp_path / "cache" / "quorum-md"
     shutil.copytree(built, cache / f"{built.name[:-8]}00000000")
-    for library in plugin._build_for_python():
+    for library in plugin.build_for_python():
         shutil.copytree(library.parent, cache / library.parent.name)
     monkeypatch.setenv("XDG_CACHE_HOME", str(cache.parent))
     monkeypatch.delenv("LAMMPS_PLUGIN_PATH", raising=False)
@@ -121,7 +121,7 @@ def test_the_commands_that_need_the_plugin(text, expected, tmp_path, monkeypatch
     Path("in.loop").write_text("include in.loop\ninclude in.missing\n")
     Path("in.outer").write_text("include in.inner\n")
     Path("in.inner").write_text("fix bias all quorum/bias plumed.dat\n")
-    assert _names_plugin(text) is expected
+    assert names_plugin(text) is expected
 
 
 def test_every_way_to_install_gets_the_releases_of_the_tests():

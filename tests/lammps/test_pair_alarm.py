@@ -11,12 +11,13 @@ from ase.data import covalent_radii
 
 from alarm_tools import ELEMENTS, alloy, range_of, with_free_atom, with_range
 from lammps_tools import environment, run_lammps, write_data
-from quorum_md._processes.native import source_folder
 from quorum_md.analysis.free_energy import free_energies_of
+from quorum_md.base.native import source_folder
 from quorum_md.cli import main
-from quorum_md.models import _alarm, load_potential
-from quorum_md.models._data_range import DataRange, ElementRange
-from quorum_md.runs.lammps.script import _SCALED
+from quorum_md.models import alarm as models_alarm
+from quorum_md.models import load_potential
+from quorum_md.models.data_range import DataRange, ElementRange
+from quorum_md.runs.lammps.script import SCALED
 from quorum_md.runs.records import read_records, write_records
 from remd_tools import remd, write_run
 
@@ -52,7 +53,7 @@ def cold(tmp_path_factory):
 def test_constants_are_those_of_python():
     text = (source_folder() / "model" / "alarm.h").read_text()
     names = "EVERY LOOKS SHARE OUTSIDE FAR CONTACT STRETCH LEAST_DENSITIES CONDENSED_NEIGHBOURS"
-    for name, value in {x: getattr(_alarm, x) for x in names.split()}.items():
+    for name, value in {x: getattr(models_alarm, x) for x in names.split()}.items():
         written = re.search(rf"{name}(?:\[\])? = ({{.*?}}|[^,;]*)", text)[1].strip("{}")
         assert [float(x) for x in written.split(",")] == np.ravel(value).tolist(), name
     radii = re.search(r"RADII_A = {(.*?)}", text, re.DOTALL)[1].split(",")
@@ -90,8 +91,8 @@ def test_findings_are_those_of_python_on_two_ranks(cold, tmp_path):
 
     kinds, firsts, starts = set(), [], []
     for k, (_, model, style, *_) in enumerate(cases):
-        potential, history, expected = load_potential(model), _alarm.History(), []
-        alarm = _alarm.alarm_of("m", potential._data_range, "warn")
+        potential, history, expected = load_potential(model), models_alarm.History(), []
+        alarm = models_alarm.alarm_of("m", potential._data_range, "warn")
         for n, atoms in enumerate(ase.io.read(tmp_path / f"{k}.dump", ":"), 1):
             members_eV = potential.evaluate(atoms)[0].atom_member_energies_eV
             look = alarm.look(atoms, None if "members off" in style else members_eV)
@@ -100,7 +101,7 @@ def test_findings_are_those_of_python_on_two_ranks(cold, tmp_path):
                 expected.append((str(100 * n), f"atom {int(atom) + 1} {rest}"))
                 kinds.add(rest.split()[3])
         assert re.findall(LINE, (tmp_path / f"{k}.log").read_text()) == expected, k
-        firsts.append(f"WARNING: pair_style quorum: {_alarm.left_at(*expected[0])}")
+        firsts.append(f"WARNING: pair_style quorum: {models_alarm.left_at(*expected[0])}")
         starts.append(int(expected[0][0]))
     assert min(starts[:4]) >= 500 and starts[4:] == [100] * 3  # by their share, and by one atom
     assert kinds == {"large", "few", "many", "close"}
@@ -233,7 +234,7 @@ def test_the_log_has_the_scale_of_a_member(tmp_path):
     main(["import", "nbmotaw3", "--member", "0", "--scale", "0.4", "-o", str(tmp_path / "one.pt")])
     write_data(tmp_path / "free.data", with_free_atom(), ELEMENTS)
     run_lammps(f"log own.log\n{setup('free.data', 'quorum one.pt')}run 0\n", tmp_path)
-    assert f"  {_SCALED} 0.4\n" in (tmp_path / "own.log").read_text()
+    assert f"  {SCALED} 0.4\n" in (tmp_path / "own.log").read_text()
 
 
 @pytest.mark.slow

@@ -14,21 +14,21 @@ import pin_tools
 import remd_tools
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.lammps import _probe
-from quorum_md.lammps._members import Members, Term, explain_no_committee
-from quorum_md.lammps._types import name_types
+from quorum_md.lammps import probe
+from quorum_md.lammps.atom_types import name_types
+from quorum_md.lammps.members import Members, Term, explain_no_committee
 from quorum_md.lammps.replica import Replica
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._sampling import potential as scaling
-from quorum_md.phases._sampling.anchor_run import scaled_box
-from quorum_md.phases._sampling.box import Box, JobContext
-from quorum_md.phases._sampling.checks import checked_facts
-from quorum_md.phases._sampling.probe import choose_trial_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.pinning._probe import probe_potential
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.sampling import potential as scaling
+from quorum_md.phases.sampling.anchor_run import scaled_box
+from quorum_md.phases.sampling.box import Box, JobContext
+from quorum_md.phases.sampling.checks import checked_facts
+from quorum_md.phases.sampling.probe import choose_trial_state
+from quorum_md.phases.search.search import read_system
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import read_job
+from quorum_md.pinning.probe import probe_potential
 from toml_tools import to_toml
 
 CUNI = "pair_style eam/alloy\npair_coeff * * CuNi.eam.alloy Ni Cu\n"
@@ -126,7 +126,7 @@ def test_single_precision_is_the_same_potential(tmp_path):
 
 
 def test_the_rattle_of_stored_probes_stays():
-    first_A = _probe.rattle(np.zeros((1, 3)), 1.0)[0, 0]
+    first_A = probe.rattle(np.zeros((1, 3)), 1.0)[0, 0]
     np.testing.assert_allclose(first_A, [0.0164354, -0.0276256, -0.0550832], atol=1e-7)
 
 
@@ -324,8 +324,8 @@ def test_a_net_charge(tmp_path, capsys):
     (tmp_path / "in.lj").write_text(SALT + "timestep 0.001")
     assert run_command(tmp_path, "pin run run.toml --check") == 2
     assert "has +1 e per atom" in capsys.readouterr().err
-    assert not _probe.describe_net_charge({"Al": 1.42, "O": -0.945}, {"Al": 2, "O": 3})
-    assert not _probe.describe_net_charge({"H": 1.0}, {"H": 54})
+    assert not probe.describe_net_charge({"Al": 1.42, "O": -0.945}, {"Al": 2, "O": 3})
+    assert not probe.describe_net_charge({"H": 1.0}, {"H": 54})
 
 
 # --- Scripts as people write them -----------------------------------------------------------------

@@ -10,7 +10,7 @@ import pytest
 
 from lammps_structures import structures
 from lammps_tools import run_lammps, write_data
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps import load_run, load_runs

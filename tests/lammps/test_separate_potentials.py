@@ -11,7 +11,8 @@ import pin_tools
 import remd_tools
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.lammps import _members, _probe
+from quorum_md.lammps import members as lammps_members
+from quorum_md.lammps import probe
 from quorum_md.phases import analyse, run
 from quorum_md.pinning.jobs import read_job
 from toml_tools import to_toml
@@ -53,10 +54,10 @@ def write_committee(types="* *", shared="", cutoff_A=6.8, sigma_A=3.4):
 )
 def test_which_parts_are_members(terms, members):
     terms = [
-        _members.Term(name, float(factor), "?" not in name, np.full((2, 3), float(size)))
+        lammps_members.Term(name, float(factor), "?" not in name, np.full((2, 3), float(size)))
         for factor, name, size in (x.split(",") for x in terms.split(";"))
     ]
-    groups = _members.group_terms(terms, sum(x.factor * x.forces_eV_A for x in terms))
+    groups = lammps_members.group_terms(terms, sum(x.factor * x.forces_eV_A for x in terms))
     assert "; ".join(",".join(x.name for x in group) for group in groups) == members
 
 
@@ -163,7 +164,7 @@ def run_without_members(monkeypatch, folder, words):
     """Run a command as version 0.4.0 did."""
     with monkeypatch.context() as patch:
         patch.chdir(folder)
-        patch.setattr(_probe, "_find_committee", lambda *_: (_members.Members(), ""))
+        patch.setattr(probe, "_find_committee", lambda *_: (lammps_members.Members(), ""))
         assert main(words.split()) == 0
     next(folder.glob("*/probe.json")).unlink()
 

@@ -7,16 +7,16 @@ import subprocess
 import pytest
 
 from lammps_tools import NIOBIUM, ODD_NAME
-from quorum_md.lammps import _served
-from quorum_md.lammps._running import end, first_error, is_from_outside
+from quorum_md.lammps import process
+from quorum_md.lammps.process import end, first_error, is_from_outside
 
-pytestmark = pytest.mark.skipif(not _served.can_serve(), reason="lmp is not that of pip")
+pytestmark = pytest.mark.skipif(not process.can_serve(), reason="lmp is not that of pip")
 SCRIPT = f"{NIOBIUM}pair_style zero 3.0\npair_coeff * *\nfix 1 all nve\n"
 
 
 def started(folder, name, script):
     (folder / f"{name}.in").write_text(script)
-    return _served.ServedRun(folder, *(folder / f"{name}.{x}" for x in ("in", "log", "txt")))
+    return process.ServedRun(folder, *(folder / f"{name}.{x}" for x in ("in", "log", "txt")))
 
 
 def test_runs_share_a_process_until_one_fails(tmp_path, monkeypatch):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorum_md._parsing.lammps_words import words_of
-from quorum_md.lammps._foreign_styles import list_deepmd_warnings
-from quorum_md.lammps._types import name_loaded_types
+from quorum_md.base.lammps_words import words_of
+from quorum_md.lammps.atom_types import name_loaded_types
+from quorum_md.lammps.probe import list_deepmd_warnings
 
 GAP = 'gap.xml "Potential xml_label=GAP_2014_5_8"'
 

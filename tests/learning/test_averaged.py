@@ -9,14 +9,14 @@ import pytest
 from ase.build import bulk
 
 from alarm_tools import range_of, with_range
-from quorum_md._active_learning.committee import Conditions
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.learning._runs.averaged import ENGINES, _Left, _Setup
-from quorum_md.learning.input import Dynamics
+from quorum_md.learning.averages.input import Dynamics
+from quorum_md.learning.averages.runs.averaged import ENGINES, Left, Setup
+from quorum_md.learning.common.committee import Conditions
 from quorum_md.models.load import find_model
-from quorum_md.runs._departures import Departure
-from quorum_md.runs.ipi_files import read_ipi_input
+from quorum_md.runs.departures import Departure
+from quorum_md.runs.ipi.files import read_ipi_input
 
 CUBE = bulk("Mo", a=3.17, cubic=True) * 3
 Frames = make_dataclass("Frames", ["steps", "departures"])
@@ -70,13 +70,13 @@ def test_only_a_lasting_alarm_counts(tmp_path, monkeypatch, end_step, has_left):
     monkeypatch.setattr(ENGINES["lammps"], "_read", lambda _: [frames])
     state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
     run = ENGINES["lammps"](tmp_path, model, CUBE, state, Dynamics(), "volume")
-    with pytest.raises(_Left) if has_left else nullcontext():
+    with pytest.raises(Left) if has_left else nullcontext():
         assert not run._usable()[0].departures
     assert run.has_left == has_left
 
 
 def test_a_melt_that_has_frozen_has_no_average(tmp_path):
-    run = replace(run_of("lammps", tmp_path), _setup=_Setup(is_melt=True))
+    run = replace(run_of("lammps", tmp_path), _setup=Setup(is_melt=True))
     run.go_on(1000)
     for _ in ("from its frames", "from its mark"):
         assert run.value().reason_kinds[0] == "does_not_flow" and run.has_left
@@ -85,10 +85,10 @@ def test_a_melt_that_has_frozen_has_no_average(tmp_path):
 def test_a_crystal_that_turns_into_another_has_no_average(tmp_path):
     """Molybdenum goes from fcc to bcc along Bain's path, and no atom leaves its site."""
     fcc = bulk("Mo", "fcc", a=4.0, cubic=True) * 2
-    run = replace(run_of("lammps", tmp_path, fcc), _setup=_Setup("aniso"))
+    run = replace(run_of("lammps", tmp_path, fcc), _setup=Setup("aniso"))
     run.go_on(2000)
     assert run.value().reason_kinds[0] == "transforms" and run.value().is_unknown
-    assert replace(run, _setup=_Setup("iso"))._shape == "aniso"
+    assert replace(run, _setup=Setup("iso"))._shape == "aniso"
 
 
 @pytest.mark.slow
@@ -99,7 +99,7 @@ def test_both_engines_swap_to_the_same_order(tmp_path):
     for engine in ENGINES:
         run = run_of(engine, tmp_path, crystal, pressure_GPa=0.0)
         state = replace(run.conditions, temperature_K=1200.0)
-        run = replace(run, conditions=state, _setup=_Setup("iso", ("Mo", "Ta")))
+        run = replace(run, conditions=state, _setup=Setup("iso", ("Mo", "Ta")))
         run.go_on(3000)
         run.go_on(3000)
         values = run._values("short_range_order:bcc,shells=1", "order")
@@ -129,8 +129,8 @@ def inputs_of(folder, monkeypatch, crystal, dynamics, name):
     def refuse(*_, **__):
         raise NotImplementedError
 
-    monkeypatch.setattr("quorum_md.lammps._running.start_ranks", refuse)
-    monkeypatch.setattr("quorum_md.lammps._served._server_for", refuse)
+    monkeypatch.setattr("quorum_md.lammps.process.start_ranks", refuse)
+    monkeypatch.setattr("quorum_md.lammps.process._server_for", refuse)
     state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
     for engine, kind in ENGINES.items():
         with pytest.raises(NotImplementedError):
@@ -179,9 +179,7 @@ def test_a_run_that_fails_only_with_steps_has_exploded(
     passes = "false" if fails_at_once else "grep -q '^run  *0' $2"
     (tmp_path / "lmp").write_text(f"#!/bin/sh\n{passes} && exit\necho {said}\nexit {code}\n")
     (tmp_path / "lmp").chmod(0o755)
-    monkeypatch.setattr(
-        "quorum_md._processes.programs.search_path", lambda: f"{tmp_path}:/usr/bin:/bin"
-    )
+    monkeypatch.setattr("quorum_md.base.programs.search_path", lambda: f"{tmp_path}:/usr/bin:/bin")
     run = run_of("lammps", tmp_path)
     with nullcontext() if has_left else pytest.raises(QuorumError, match="LAMMPS failed"):
         run.go_on(1000)

@@ -13,19 +13,19 @@ from ase.io import read, write
 
 from label_tools import copper
 from output_tools import outcar_head, outcar_step
-from quorum_md import learning
-from quorum_md._active_learning.cells import (
+from quorum_md.errors import QuorumWarning
+from quorum_md.lammps.cells import nearest_distance
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.labels import Labels
+from quorum_md.learning.common.cells import (
     disordered,
     k_points,
     large_cell,
     near_structures,
+    random_packings,
     small_cells,
 )
-from quorum_md._dft.labeller import NeedsPerson
-from quorum_md._material.cells import nearest_distance
-from quorum_md.errors import QuorumWarning
-from quorum_md.learning.input import read_learn
-from quorum_md.learning.labels import Labels
+from quorum_md.models.dft.labeller import NeedsPerson
 
 DFT = Path(__file__).with_name("pair_dft.py")
 INPUT = """[structure]
@@ -86,7 +86,7 @@ def test_large_cells_are_compact():
 
 def test_atoms_of_random_packings_do_not_overlap():
     cell = bulk("Si", cubic=True) * (2, 1, 1)
-    structures = learning.cells.random_packings([cell], 10, np.random.default_rng(0))
+    structures = random_packings([cell], 10, np.random.default_rng(0))
     closest = [nearest_distance(atoms) / nearest_distance(cell) for atoms in structures]
     assert 0.75 < min(closest) and max(closest) < 1.05
     volumes = [atoms.get_volume() / cell.get_volume() for atoms in structures]

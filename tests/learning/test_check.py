@@ -10,8 +10,8 @@ from dft_tools import change
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps import plugin
-from quorum_md.learning._plan import check_programs
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import check_programs
 
 CALCULATOR = 'calculator = "dft.py:calculator"'
 
@@ -64,7 +64,7 @@ def test_the_plane_of_a_melting_point_is_checked(capsys):
 
 
 def test_only_a_transition_needs_mpi(monkeypatch):
-    monkeypatch.setattr("quorum_md._active_learning.programs._has_mpi", lambda: False)
+    monkeypatch.setattr("quorum_md.learning.common.programs.has_mpi", lambda: False)
     check_programs(read_learn("learn.toml"))
     change("learn.toml", "lattice_parameter:fcc", "melting_point")
     change("learn.toml", "300, 600", "1300")

@@ -15,11 +15,11 @@ from ase.calculators.vasp import Vasp
 from ase.io import read, write
 from dft_tools import change
 
-from quorum_md._dft.inputs import for_dft
 from quorum_md.cli import main
-from quorum_md.learning._plan import make_plan
-from quorum_md.learning.calculate import calculate
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import make_plan
+from quorum_md.models.dft.calculate import calculate
+from quorum_md.models.dft.inputs import for_dft
 
 
 @pytest.fixture(autouse=True)

@@ -9,11 +9,11 @@ from ase.build import bulk
 from ase.io import read, write
 from dft_tools import change, labelled, prepare, run_loop
 
-from quorum_md._active_learning.cells import STRAINS, scaled
-from quorum_md._dft.guards import disagreement
-from quorum_md._io.files import read_json, write_json
+from quorum_md.base.files import read_json, write_json
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.learning.common.cells import STRAINS, scaled
+from quorum_md.models.dft.guards import disagreement
 from quorum_md.units import EV_A3_GPA
 
 

@@ -9,10 +9,10 @@ from dft_tools import labelled
 from scipy.special import erfc, expit, xlogy
 
 from quorum_md import QuorumError
-from quorum_md._dft import electrons
-from quorum_md._dft.store import Store
-from quorum_md.structures._dft_outputs import check_calculation
-from quorum_md.structures._dft_settings import parse_settings
+from quorum_md.models.dft import electrons
+from quorum_md.models.dft.store import Store
+from quorum_md.structures.dft_outputs import check_calculation
+from quorum_md.structures.dft_steps import parse_settings
 
 ESPRESSO = """     Program PWSCF v.7.5
      number of k points=     8  {} smearing, width (Ry)=  {:.4f}

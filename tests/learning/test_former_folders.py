@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 from dft_tools import change
 
-from quorum_md._io.files import read_json
+from quorum_md.base.files import read_json
 from quorum_md.cli import main
 
 

@@ -14,27 +14,27 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from dft_tools import change, prepare, run_loop
 
 from quorum_md import combine
-from quorum_md._active_learning.cells import STRAINS, large_cell, scaled
-from quorum_md._active_learning.committee import Conditions, lenient
-from quorum_md._dft.labeller import NeedsPerson, _for_units
-from quorum_md._io.files import read_json, write_json
 from quorum_md.averages import Result
-from quorum_md.averages._origin import Origin
-from quorum_md.averages._result import from_members
+from quorum_md.averages.origin import Origin
+from quorum_md.averages.result import from_members
 from quorum_md.averages.verdict import Evidence, Order, judge
+from quorum_md.base.files import read_json, write_json
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.figures import ORANGE
-from quorum_md.learning._alloy import alloy_of
-from quorum_md.learning._crystal import barostat_of
-from quorum_md.learning._goals import goal_of
-from quorum_md.learning._goals.lengths import Sampled, continued, need_of
-from quorum_md.learning._plan import make_plan
-from quorum_md.learning._runs.snapshots import _SmallRun
-from quorum_md.learning._state.folder import Folder
-from quorum_md.learning._state.round import _values_of
-from quorum_md.learning._state.rounds import Round, Rounds, Value
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.alloy import alloy_of
+from quorum_md.learning.averages.crystal import barostat_of
+from quorum_md.learning.averages.goals import goal_of
+from quorum_md.learning.averages.goals.lengths import Sampled, continued, need_of
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import make_plan
+from quorum_md.learning.averages.runs.snapshots import SmallRun
+from quorum_md.learning.averages.state.folder import Folder
+from quorum_md.learning.averages.state.round import values_of
+from quorum_md.learning.averages.state.rounds import Round, Rounds, Value
+from quorum_md.learning.common.cells import STRAINS, large_cell, scaled
+from quorum_md.learning.common.committee import Conditions, lenient
+from quorum_md.models.dft.labeller import NeedsPerson, for_units
 from quorum_md.units import thermal_energy_eV
 
 OBSERVABLE = '"lattice_parameter:fcc"'
@@ -150,7 +150,7 @@ def test_swaps_of_a_small_cell_sample_the_boltzmann_distribution():
     table = SimpleNamespace(get_potential_energy=lambda atoms: energies_eV[site_of(atoms)])
     atoms.symbols[0], state = "Au", Conditions(kelvin, 0.0, 1.0, 2)
     potential = SimpleNamespace(calculator=lambda outside, members: table)
-    run, visits = _SmallRun(potential, atoms, state, 2.0, np.random.default_rng(0)), []
+    run, visits = SmallRun(potential, atoms, state, 2.0, np.random.default_rng(0)), []
     for _ in range(8000):
         run.try_swap(range(4))
         visits.append(site_of(atoms) == 0)
@@ -165,8 +165,8 @@ def test_dft_gets_many_arrangements_and_both_end_members(tmp_path):
     change(path, "atoms = 4\ncalculations = 9", "atoms = 8\ncalculations = 72")
     change(path, OBSERVABLE, '"mixing_enthalpy"')
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("quorum_md.learning._alloy._atomic_volume_A3", lambda _: 12.0)
-        patch.setattr("quorum_md.learning.loop._Loop._first_batch", stop)
+        patch.setattr("quorum_md.learning.averages.alloy.atomic_volume_A3", lambda _: 12.0)
+        patch.setattr("quorum_md.learning.averages.loop.AverageLoop._first_batch", stop)
         code, said, inputs = run_loop(tmp_path)
     assert code == 4 and "runs of Au54Cu54" in said
     n_gold = Counter(atoms.symbols.count("Au") for atoms in inputs)
@@ -203,7 +203,7 @@ def test_one_arrangement_at_seven_volumes_has_no_wrong_units():
     frames[-1].rattle(0.1)
     for atoms in frames:
         atoms.calc = SinglePointCalculator(atoms, energy=0.0, forces=np.ones((4, 3)))
-    assert ["forces" in x.calc.results for x in _for_units(frames)] == [False] * 7 + [True]
+    assert ["forces" in x.calc.results for x in for_units(frames)] == [False] * 7 + [True]
 
 
 def stop(*_):
@@ -314,7 +314,7 @@ def measured(name, mean, spread, noise=1e-4, kelvin=300.0):
     members = mean + spread * np.linspace(-1, 1, 16)
     origin = Origin(name, "Å", {"f" * 64: "model.pt"}, runs=(f"{kelvin}",))
     result = from_members(mean, 1e-3, members, noise, verdict="ok", reasons=[], origin=origin)
-    return result, _values_of(result, kelvin, name)[0]
+    return result, values_of(result, kelvin, name)[0]
 
 
 def test_a_value_is_a_result():
@@ -355,7 +355,7 @@ def test_the_json_is_read_by_combine_and_the_figure_marks_invalid_rounds(
     assert [ratio.mean, ratio.model_error] == pytest.approx([5 / 3, true.model_error])
 
     figures = []
-    monkeypatch.setattr("quorum_md.learning._figure.save", lambda x, _: figures.append(x))
+    monkeypatch.setattr("quorum_md.learning.averages.figure.save", lambda x, _: figures.append(x))
     rounds.draw()
     for axes in figures[0].axes:
         marks = [[*line.get_xdata()] for line in axes.lines if line.get_marker() == "x"]

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 
 from hangs import until
-from quorum_md._dft.code import Code
-from quorum_md._dft.jobs import Job, side_by_side
-from quorum_md._processes.programs import ProcessGroup
+from quorum_md.base.programs import ProcessGroup
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.jobs import Job, side_by_side
 
 # it notes its start, and ends once there is a file go
 WAITS = "echo $$ >> starts; until [ -e go ]; do sleep 0.05; done; echo done > unfinished.extxyz"
-RUN = "import sys, pathlib; from quorum_md._dft.jobs import Job; "
+RUN = "import sys, pathlib; from quorum_md.models.dft.jobs import Job; "
 RUN += "Job(sys.argv[1:], pathlib.Path.cwd()).run()"
 
 
@@ -167,7 +167,7 @@ def test_a_batch_job_outlives_the_time_limit(tmp_path, batch, options):
 
 @pytest.mark.parametrize(("written", "n_starts"), [("done\n", 1), ("do", 2), ("", 2)])
 def test_a_batch_job_that_slurm_has_forgotten(tmp_path, monkeypatch, written, n_starts):
-    monkeypatch.setattr("quorum_md._dft.slurm.jobs_of", lambda *_: {})
+    monkeypatch.setattr("quorum_md.models.dft.slurm.jobs_of", lambda *_: {})
     script = "echo $$ >> starts; echo Submitted batch job 7; exec sleep 600"
     job = job_in(tmp_path, script, n_attempts=2, submits_only=True)
     assert job.run() == "7"

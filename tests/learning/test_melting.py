@@ -11,13 +11,13 @@ from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import write
 
-from quorum_md._active_learning.committee import Conditions
-from quorum_md._io.files import write_json
+from quorum_md.base.files import write_json
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.learning._runs.melting import MeltingRun, early_melting_point, shift_by_dft
-from quorum_md.learning._state.rounds import Value
-from quorum_md.learning.input import Average, Dynamics
+from quorum_md.learning.averages.input import Average, Dynamics
+from quorum_md.learning.averages.runs.melting import MeltingRun, early_melting_point, shift_by_dft
+from quorum_md.learning.averages.state.rounds import Value
+from quorum_md.learning.common.committee import Conditions
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.prepare import make_ready
 from quorum_md.units import thermal_energy_eV

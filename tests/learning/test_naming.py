@@ -2,9 +2,8 @@
 
 import pytest
 
-from quorum_md._dft.code import Code
-from quorum_md._dft.naming import name_calculator
-from quorum_md._report.papers import find_papers
+from quorum_md.cli.html.papers import find_papers
+from quorum_md.models.dft.code import Code, name_calculator
 
 IMPORTS = """from sevenn.calculator import SevenNetCalculator as Net
 from mace.calculators import MACECalculator, mace_mp

@@ -10,18 +10,18 @@ from ase.build import bulk
 from made_up_phases import Alone, K, Model
 from test_phases_dft import MODELS, changed, dft, use  # noqa: F401  a fixture
 
-from quorum_md._active_learning.committee import Conditions
-from quorum_md._dft.labeller import NeedsPerson
-from quorum_md._io.files import read_json, write_json
-from quorum_md._material.stability import DOES_NOT_FLOW, FREEZES, LEAVES_SITES, MELTS, change_by
+from quorum_md.base.files import read_json, write_json
 from quorum_md.errors import QuorumError
-from quorum_md.learning._goals import goal_of, melting_point
-from quorum_md.learning._plan import make_plan
-from quorum_md.learning._runs import by_phases as _by_phases
-from quorum_md.learning._runs.melting import MeltingRun
-from quorum_md.learning._state.folder import Folder
-from quorum_md.learning._state.rounds import Value
-from quorum_md.learning.input import read_learn
+from quorum_md.lammps.stability import DOES_NOT_FLOW, FREEZES, LEAVES_SITES, MELTS, change_by
+from quorum_md.learning.averages.goals import goal_of, melting_point
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import make_plan
+from quorum_md.learning.averages.runs import by_phases as _by_phases
+from quorum_md.learning.averages.runs.melting import MeltingRun
+from quorum_md.learning.averages.state.folder import Folder
+from quorum_md.learning.averages.state.rounds import Value
+from quorum_md.learning.common.committee import Conditions
+from quorum_md.models.dft.labeller import NeedsPerson
 from quorum_md.phases import run
 
 INPUT = """[structure]
@@ -65,8 +65,8 @@ def phases(use, monkeypatch):  # noqa: F811
         bulk("Cu", name, a=a, cubic=True).write(f"{name}.xyz", format="extxyz")
     monkeypatch.setattr(_by_phases, "start", lambda words, folder, *_: str(folder / words[-1]))
     monkeypatch.setattr(_by_phases, "watch", lambda path, *_: run(path, Alone()))
-    monkeypatch.setattr(_by_phases, "_has_fix_gjf", lambda: True)
-    monkeypatch.setattr("quorum_md.learning._plan._check_box", lambda *_: None)
+    monkeypatch.setattr(_by_phases, "has_fix_gjf", lambda: True)
+    monkeypatch.setattr("quorum_md.learning.averages.plan._check_box", lambda *_: None)
     monkeypatch.setattr(melting_point, "early_melting_point", lambda *_: Value(1, model_error=0.0))
 
     def pinned(self, kelvin, steps):
@@ -170,7 +170,7 @@ def test_a_box_that_is_too_small_for_the_error_needs_a_person(
     phases, monkeypatch, timestep_kT, advice
 ):
     """More atoms are advised only where the time step leaves room for the error."""
-    monkeypatch.setattr("quorum_md.phases._fit.free_energy.TIMESTEP_ERROR_KT", timestep_kT)
+    monkeypatch.setattr("quorum_md.phases.fit.free_energy.TIMESTEP_ERROR_KT", timestep_kT)
     phases({"fcc": CRYSTAL, "bcc": replace(BCC, offsets=lambda *_: OFFSETS_EV / 3)})
     with pytest.raises(NeedsPerson, match=advice):
         Loop("transition_temperature", 1500, 4, TWO).value()

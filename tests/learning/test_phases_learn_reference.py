@@ -9,11 +9,12 @@ from made_up_dft import Committee, MadeUpDft, install
 from made_up_phases import K
 from test_phases_learn import CRYSTAL, INPUT, MELT, phases, use  # noqa: F401  fixtures
 
-from quorum_md._active_learning.folder import model_of
-from quorum_md.learning import learn, loop
-from quorum_md.learning._report import numbers
-from quorum_md.learning._state.rounds import Round
-from quorum_md.learning.input import read_learn
+from quorum_md.learning import learn
+from quorum_md.learning.averages import loop
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.report import numbers
+from quorum_md.learning.averages.state.rounds import Round
+from quorum_md.learning.common.loop import model_of
 
 ENTROPY_OF_FUSION_EV_K = 1.2 * K
 
@@ -43,9 +44,9 @@ def run_learn(phases, monkeypatch):  # noqa: F811
     monkeypatch.setattr(loop, "check_programs", lambda _: None)
     monkeypatch.setattr(loop, "load_potential", lambda _: Committee())
     monkeypatch.setattr(loop, "largest_spread_eV", lambda *_: 1.0)
-    monkeypatch.setattr(loop._Loop, "_begin", lambda _: None)
-    monkeypatch.setattr(loop._Loop, "_leave", lambda _: None)
-    monkeypatch.setattr(loop._Loop, "_round", run_round)
+    monkeypatch.setattr(loop.AverageLoop, "_begin", lambda _: None)
+    monkeypatch.setattr(loop.AverageLoop, "_leave", lambda _: None)
+    monkeypatch.setattr(loop.AverageLoop, "_round", run_round)
     monkeypatch.setattr("made_up_dft.NOISE_KT", 0.01)
     return run
 

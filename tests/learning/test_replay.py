@@ -16,12 +16,12 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import read, write
 from numpy.polynomial import Polynomial
 
-from quorum_md._dft.match import matched
-from quorum_md._dft.moments import other_state
-from quorum_md._io.files import read_json
+from quorum_md.base.files import read_json
 from quorum_md.errors import QuorumError
 from quorum_md.learning import learn
-from quorum_md.learning._crystal import is_crystal_of
+from quorum_md.learning.averages.crystal import is_crystal_of
+from quorum_md.models.dft.moments import other_state
+from quorum_md.models.dft.store import matched
 
 KEPT = Path(__file__).with_name("espresso")
 CELLS = {"Al": bulk("Al", a=4.0), "Fe": bulk("Fe", a=2.85)}  # iron has 2.3 μB

@@ -9,12 +9,12 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import write
 from dft_tools import change, labelled, prepare, run_loop
 
-from quorum_md._active_learning import cells
-from quorum_md._dft.inputs import for_dft, name_of
-from quorum_md._dft.match import matched
-from quorum_md._dft.moments import other_state
 from quorum_md.errors import QuorumError
-from quorum_md.learning.calculate import calculate
+from quorum_md.learning.common import cells
+from quorum_md.models.dft.calculate import calculate
+from quorum_md.models.dft.inputs import for_dft, name_of
+from quorum_md.models.dft.moments import other_state
+from quorum_md.models.dft.store import matched
 
 
 def asked():

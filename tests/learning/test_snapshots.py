@@ -9,8 +9,8 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.calculator import Calculator
 
-from quorum_md._active_learning.committee import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions
-from quorum_md.learning._runs.snapshots import _SmallRun, snapshot
+from quorum_md.learning.averages.runs.snapshots import SmallRun, snapshot
+from quorum_md.learning.common.committee import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions
 from quorum_md.models import load_potential
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 
@@ -28,7 +28,7 @@ def test_the_volume_of_an_ideal_gas():
     unit_A3 = thermal_energy_eV(1000.0) / (0.5 / EV_A3_GPA)
     for _ in range(400):  # exact draws, which a right step leaves as they are distributed
         atoms = Atoms("Ar", cell=[(unit_A3 * rng.gamma(2)) ** (1 / 3)] * 3, pbc=True)
-        run = _SmallRun(SimpleNamespace(calculator=IdealGas), atoms, state, 2.0, rng)
+        run = SmallRun(SimpleNamespace(calculator=IdealGas), atoms, state, 2.0, rng)
         before = np.log(atoms.get_volume())
         for _ in range(20):
             run.try_volume((0.0, np.inf))

@@ -9,10 +9,10 @@ from ase.build import bulk
 from dft_tools import change, prepare, run_loop
 
 from quorum_md import QuorumError
-from quorum_md._active_learning import programs
 from quorum_md.cli import main
-from quorum_md.learning._runs import by_phases as _by_phases
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.runs import by_phases as _by_phases
+from quorum_md.learning.common import programs
 
 TABLE = '[transition]\nfile = "bcc.xyz"\nnames = ["fcc", "bcc"]\nk_points = [4, 4, 4]\n'
 
@@ -20,7 +20,7 @@ TABLE = '[transition]\nfile = "bcc.xyz"\nnames = ["fcc", "bcc"]\nk_points = [4, 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(prepare(tmp_path))
-    monkeypatch.setattr(_by_phases, "_has_fix_gjf", lambda: True)
+    monkeypatch.setattr(_by_phases, "has_fix_gjf", lambda: True)
     bulk("Cu", "bcc", a=2.87).write("bcc.xyz", format="extxyz")
     bulk("Ag", "bcc", a=3.3).write("silver.xyz", format="extxyz")
     change("learn.toml", "lattice_parameter:fcc", "transition_temperature")
@@ -73,13 +73,13 @@ def test_obstacles_to_free_energies_are_known_before_any_run(folder, monkeypatch
     alloy = bulk("Cu", cubic=True) * 2
     alloy.symbols[np.random.default_rng(0).permutation(32)[:16]] = "Ni"
     assert obstacle(alloy).startswith("crystal is disordered")
-    monkeypatch.setattr(_by_phases, "_has_fix_gjf", lambda: False)
+    monkeypatch.setattr(_by_phases, "has_fix_gjf", lambda: False)
     assert "fix gjf" in obstacle(bulk("Cu"))
 
 
 def test_the_fixes_of_lammps_are_read_from_its_help(tmp_path, monkeypatch):
-    assert programs._has_fix_gjf.__wrapped__()
+    assert programs.has_fix_gjf.__wrapped__()
     (older := tmp_path / "lmp").write_text("#!/bin/sh\necho '* Fix styles' heat langevin nph\n")
     older.chmod(0o755)
     monkeypatch.setattr(programs, "search_path", lambda: str(tmp_path))
-    assert not programs._has_fix_gjf.__wrapped__()
+    assert not programs.has_fix_gjf.__wrapped__()

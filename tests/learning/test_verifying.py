@@ -16,23 +16,23 @@ from ase.io import read, write
 from dft_tools import change
 from test_former_folders import content, finished, unpacked  # noqa: F401  fixtures
 
-from quorum_md._active_learning.cells import scaled, small_cells
-from quorum_md._active_learning.loop import _telling_warnings
-from quorum_md._dft.inputs import name_of
-from quorum_md._messages.reasons import Kind, Reason
-from quorum_md._messages.remedies import Remedy, worded
+from quorum_md.base.reasons import Kind, Reason
+from quorum_md.base.remedies import Remedy, worded
 from quorum_md.cli import main
 from quorum_md.errors import warn
 from quorum_md.learning import learn
-from quorum_md.learning._goals.one_phase import Crystal
-from quorum_md.learning._goals.study import NotCovered, as_cell, size_error, upright
-from quorum_md.learning._state.folder import Folder
-from quorum_md.learning._state.rounds import Value
-from quorum_md.learning._state.verified import ENDED, Correction, Record
-from quorum_md.learning.input import _REMEDIES, read_learn
+from quorum_md.learning.averages.goals.one_phase import Crystal
+from quorum_md.learning.averages.goals.study import NotCovered, as_cell, size_error, upright
+from quorum_md.learning.averages.input import REMEDIES, read_learn
+from quorum_md.learning.averages.state.folder import Folder
+from quorum_md.learning.averages.state.rounds import Value
+from quorum_md.learning.averages.state.verified import ENDED, Correction, Record
+from quorum_md.learning.common.cells import scaled, small_cells
+from quorum_md.learning.common.loop import telling_warnings
 from quorum_md.models import load_potential
-from quorum_md.verification._shifts import Shift
-from quorum_md.verification._small_run import Judged, added
+from quorum_md.models.dft.inputs import name_of
+from quorum_md.verification.shifts import Shift
+from quorum_md.verification.small_run import Judged, added
 
 STRETCH, NAME = 1.005, "lattice_parameter:fcc"
 
@@ -247,7 +247,7 @@ def test_errors_of_one_run_add_linearly_and_those_of_others_in_squares():
 def test_warnings_on_the_data_are_told_once_with_advice_for_learn():
     said, told = [], set()
     for off_GPa in (1.2, 1.3):
-        with _telling_warnings(said.append, told), worded(_REMEDIES):
+        with telling_warnings(said.append, told), worded(REMEDIES):
             warn(Reason(Kind.FEW_SINGLE_POINTS, "fit: α rests on 12 held-out structures"))
             warn(f"off by {off_GPa}; correct it, or {Remedy.NO_STRESS_OF_SOME}")
     assert said == ["  warning: off by 1.2; correct it, or set stress = false in [dft]"]

@@ -10,11 +10,11 @@ from ase.build import bulk
 from ase.calculators.emt import EMT
 from dft_tools import change
 
-from quorum_md._dft.calculate import load
-from quorum_md._dft.code import Code
-from quorum_md._dft.labeller import Budget, Labeller, OtherSettings, OutOfTime
-from quorum_md._dft.reference import Reference
-from quorum_md._dft.store import Store
+from quorum_md.models.dft.calculate import load
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.labeller import Budget, Labeller, OtherSettings, OutOfTime
+from quorum_md.models.dft.reference import Reference
+from quorum_md.models.dft.store import Store
 
 DFT = """import os, time
 from ase.calculators.emt import EMT
@@ -110,7 +110,7 @@ def calculator(atoms):
     return EMT()
 """)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
-    monkeypatch.setattr("quorum_md._dft.workers.n_cores", lambda: 6)
+    monkeypatch.setattr("quorum_md.models.dft.workers.n_cores", lambda: 6)
     code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
     labeller = Labeller(Reference(code, n_ranks=2), Store(tmp_path / "learn"), tell=lambda _: None)
     labeller.label(cells(1, 2, 4))

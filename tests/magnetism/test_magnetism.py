@@ -13,11 +13,11 @@ from ase.neighborlist import neighbor_list
 from scipy.special import logsumexp
 
 from exact_series import ar1
-from quorum_md._io.outputs import ReportFile, TableFile
+from quorum_md.base.outputs import ReportFile, TableFile
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.magnetism import Couplings, Lattice, Spins, curie_temperature, read_couplings
-from quorum_md.magnetism._verdict import judge
+from quorum_md.magnetism.curie import judge
 from quorum_md.magnetism.estimates import Pooled, with_errors
 from quorum_md.magnetism.spins import Sampled
 from quorum_md.units import BOLTZMANN_EV_K

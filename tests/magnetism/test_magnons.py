@@ -15,13 +15,13 @@ from ase.io import write
 from scipy.special import gammaincc
 
 from described_keys import undescribed
-from quorum_md._messages.reasons import Kind
+from quorum_md.base.reasons import Kind
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.magnetism import Couplings, magnons, read_couplings
-from quorum_md.magnetism._magnon_verdict import of_sum
-from quorum_md.magnetism._stiffness import LongWaves
-from quorum_md.magnetism._verdict import judge_order
+from quorum_md.magnetism.curie import judge_order
+from quorum_md.magnetism.magnon_verdict import of_sum
+from quorum_md.magnetism.stiffness import LongWaves
 from quorum_md.neighbours import NeighborList
 
 CUBIC = Atoms("Fe", cell=[3, 3, 3], pbc=True)

@@ -10,22 +10,22 @@ from ase.build import bulk
 from test_crystal import CELLS, REST, box_of, folder  # noqa: F401
 
 from quorum_md import QuorumError
-from quorum_md._material.composition import read_atomic_fractions, to_atomic_formula
-from quorum_md._material.symmetry import symmetry_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
-from quorum_md.learning._crystal import as_table
-from quorum_md.learning._plan import describe_alloy
-from quorum_md.learning._report import numbers
-from quorum_md.learning._state.folder import Folder
-from quorum_md.learning._state.rounds import Round
-from quorum_md.learning.input import read_learn
-from quorum_md.phases._output.alloys import alloy_numbers, describe_compositions
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.alloy.formula import sites_in, whole_counts
-from quorum_md.phases._system.alloy.sites import arrangements, on_lattice
+from quorum_md.learning.averages.crystal import as_table
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import describe_alloy
+from quorum_md.learning.averages.report import numbers
+from quorum_md.learning.averages.state.folder import Folder
+from quorum_md.learning.averages.state.rounds import Round
+from quorum_md.phases.output.alloys import alloy_numbers, describe_compositions
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.alloy.formula import sites_in, whole_counts
+from quorum_md.phases.system.alloy.sites import arrangements, on_lattice
 from quorum_md.pinning.crystal import identity_of
 from quorum_md.pinning.input import read_pin
+from quorum_md.structures.composition import read_atomic_fractions, to_atomic_formula
+from quorum_md.structures.symmetry import symmetry_of
 
 GAMMA_PRIME = "Al 0 0 0 0.88\nNi 0 0 0 0.12\nNi 0 .5 .5 1"
 RICH_IN_NICKEL = "Al 0 0 0 0.4\nNi 0 0 0 0.6\nNi 0 .5 .5 1"
@@ -236,7 +236,7 @@ def test_an_antifluorite_is_told_from_one_on_the_wrong_sites(monkeypatch):
     atoms = box_of("pin", keys)
     assert identity_of(read_pin("x.toml"), atoms).startswith("fluorite TiNi2,")
     with monkeypatch.context() as former:
-        former.setattr("quorum_md._material.cells._order_for_fluorite", str)
+        former.setattr("quorum_md.lammps.cells._order_for_fluorite", str)
         former.setitem(REST, "learn", REST["learn"].replace('"a"', '"volume"'))
         box_of("learn", keys)
         begun = Folder(read_learn("x.toml"))

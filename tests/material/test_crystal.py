@@ -9,14 +9,14 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 
 from quorum_md import QuorumError
-from quorum_md._active_learning.cells import large_cell
-from quorum_md._material.symmetry import freedom_of, has_one_kind_of_site, symmetry_of
-from quorum_md.learning._crystal import barostat_of, read_cell
-from quorum_md.learning._plan import make_plan
-from quorum_md.learning.input import read_learn
-from quorum_md.phases._search.search import read_system
+from quorum_md.learning.averages.crystal import barostat_of, read_cell
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import make_plan
+from quorum_md.learning.common.cells import large_cell
+from quorum_md.phases.search.search import read_system
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.input import read_pin
+from quorum_md.structures.symmetry import freedom_of, has_one_kind_of_site, symmetry_of
 
 MODEL = 'potential = { model = "hea25"%s }\n'
 REST = {

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 from ase.build import bulk
 
-from quorum_md._io.files import write_json
+from quorum_md.base.files import write_json
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.learning._crystal import read_cell
-from quorum_md.learning.input import read_learn
-from quorum_md.phases._search.search import read_system
+from quorum_md.learning.averages.crystal import read_cell
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.phases.search.search import read_system
 from quorum_md.pinning.input import read_pin
 
 LIH, LID, ENRICHED = (6.94, 1.008), (6.94, 2.014), (6.015, 1.008)

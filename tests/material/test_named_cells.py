@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorum_md._material.cells import named_cell
 from quorum_md.errors import QuorumWarning
+from quorum_md.lammps.cells import named_cell
 from quorum_md.neighbours import NeighborList
-from quorum_md.phases._system.alloy.sites import on_lattice
+from quorum_md.phases.system.alloy.sites import on_lattice
 
 
 def with_eight_neighbours(atoms):

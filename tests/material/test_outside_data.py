@@ -6,10 +6,10 @@ from ase.build import bulk
 
 from alarm_tools import range_of, with_range
 from pin_tools import pin, write_run
-from quorum_md._io.files import read_json, write_json
+from quorum_md.base.files import read_json, write_json
 from quorum_md.lammps import plugin
-from quorum_md.pinning.jobs import _departures_in, read_job
-from quorum_md.runs._departures import Departure, Outside, line_of, of_ipi_properties
+from quorum_md.pinning.jobs import departures_in, read_job
+from quorum_md.runs.departures import Departure, Outside, line_of, of_ipi_properties
 from quorum_md.runs.lammps.log import read_log
 
 FINDING = "atom 3 (Mo) has too few neighbours"
@@ -56,7 +56,7 @@ def test_only_the_last_production_of_a_former_log_counts(tmp_path, stages, steps
         if stage.endswith("!"):
             lines.append(line_of(1000 * k + 100, FINDING))
     (tmp_path / "log.lammps").write_text("\n".join(lines))
-    assert [x.step for x in _departures_in(tmp_path, {})] == steps
+    assert [x.step for x in departures_in(tmp_path, {})] == steps
 
 
 def test_files_of_released_versions_keep_their_alarms(tmp_path):

@@ -5,7 +5,7 @@ import pytest
 
 import remd_tools
 from pin_tools import LJ, pin, write_run
-from quorum_md._io.files import read_json, write_json
+from quorum_md.base.files import read_json, write_json
 from quorum_md.lammps import plugin
 from quorum_md.structures.read import read_frames
 

@@ -8,11 +8,11 @@ import pytest
 from ase.build import bulk
 
 from quorum_md import QuorumError
-from quorum_md._parsing.toml_input import _command_of
+from quorum_md.base.run_file import command_of
 from quorum_md.errors import QuorumWarning
 from quorum_md.exchange.input import read_remd
-from quorum_md.learning._plan import check_programs, make_plan
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
+from quorum_md.learning.averages.plan import check_programs, make_plan
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.prepare import make_ready
 
@@ -84,13 +84,13 @@ def test_both_spellings_give_the_same_settings(command):
     settings = []
     for texts in (COMMON, RELEASED):
         settings.append(read(command, texts=texts).settings)
-        assert _command_of("x.toml") == command
+        assert command_of("x.toml") == command
     assert settings[0] == settings[1]
 
 
 @pytest.mark.parametrize("path", sorted(TEMPLATES.rglob("*.toml")), ids=lambda path: path.name)
 def test_templates_show_the_common_spellings_only(path):
-    command = _command_of(str(path))
+    command = command_of(str(path))
     assert "state" in tomllib.loads(path.read_text("utf-8"))
     former = [*read(command).settings._SPELLINGS.moved.values()] if command in READERS else []
     table = ""

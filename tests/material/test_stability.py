@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 from ase.build import bulk
 
-from quorum_md._material.stability import change_in_trajectory, change_of_enthalpy
+from quorum_md.lammps.stability import change_in_trajectory, change_of_enthalpy
 
 SALT = bulk("CaF2", "fluorite", a=5.5, cubic=True) * (2, 2, 3)
 

@@ -9,15 +9,15 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorum_md._compat.stored_reasons import restored, with_details, with_reasons
-from quorum_md._messages.reasons import Kind, Problem, Reason, problem_in, verdict_of
-from quorum_md._messages.remedies import Remedy, worded
 from quorum_md.averages import reweight
+from quorum_md.base.reasons import Kind, Problem, Reason, problem_in, verdict_of
+from quorum_md.base.remedies import Remedy, worded
 from quorum_md.cli import parser_of
-from quorum_md.cli._advice import remedies_of
+from quorum_md.cli.advice import remedies_of
 from quorum_md.errors import QuorumError
-from quorum_md.learning._state.round import Value, _values_of
-from quorum_md.learning._state.verified import Correction, DftValue
+from quorum_md.learning.averages.state.round import Value, values_of
+from quorum_md.learning.averages.state.verified import Correction, DftValue
+from quorum_md.migrations.stored_reasons import restored, with_details, with_reasons
 
 REASON = Reason(Kind.DRIFT, "it moves (a; b)", "wait", "invalid")
 
@@ -68,7 +68,7 @@ def test_a_spoilt_frame_does_not_make_the_dft_value_of_a_drifting_run_ok():
     series = rng.normal(size=2000) + np.linspace(0, 0.25, 2000)
     energies_eV = 1e-4 * rng.normal(size=(2000, 8))
     for kind in (Kind.DRIFT, Kind.BAD_START):
-        (value,) = _values_of(reweight(series, energies_eV, kT_eV=0.025), 300.0, "x")
+        (value,) = values_of(reweight(series, energies_eV, kT_eV=0.025), 300.0, "x")
         assert value.reason_kinds == [kind]
         assert DftValue(value, Correction("x", 300.0, 0.0, 0.01, 0.01)).verdict == "doubtful"
         series[0], energies_eV[0] = 4.0, 200 * energies_eV[0]

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 from ase.build import bulk
 
-from quorum_md._messages import limits
+from quorum_md.base import checks
 from quorum_md.cli import main
 from quorum_md.cli.reweight import stated_cell
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import read_remd
-from quorum_md.learning.input import read_learn
+from quorum_md.learning.averages.input import read_learn
 from quorum_md.magnetism import read_couplings
 from quorum_md.pinning.input import read_pin
 from quorum_md.structures.read import read_frames
@@ -142,7 +142,7 @@ def test_each_pair_gets_the_row_of_its_distance():
 def test_the_manual_states_every_limit():
     page = (ROOT / "docs" / "reference" / "limits.md").read_text()
     stated = [int(text.replace(" ", "")) for text in re.findall(r"(?m)\| ([\d ]+) \|$", page)]
-    assert sorted(stated) == sorted(x for name, x in vars(limits).items() if name.isupper())
+    assert sorted(stated) == sorted(x for name, x in vars(checks).items() if name.isupper())
 
 
 @pytest.mark.parametrize(

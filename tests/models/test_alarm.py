@@ -16,9 +16,9 @@ from alarm_tools import alloy, range_of, with_free_atom, with_range
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
-from quorum_md.models._alarm import History, Look, alarm_of
-from quorum_md.models._data_range import DataRange, ElementRange
+from quorum_md.models.alarm import History, Look, alarm_of
 from quorum_md.models.committee import assemble
+from quorum_md.models.data_range import DataRange, ElementRange
 from quorum_md.models.load import load_quietly
 from quorum_md.models.metatomic import MetatomicPotential
 

@@ -9,7 +9,7 @@ from ase.calculators.lj import LennardJones as AseLennardJones
 from baseline_tools import with_baseline
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
-from quorum_md.models.differences import finite_difference_forces, finite_difference_virial
+from quorum_md.models.checks.derivatives import finite_difference_forces, finite_difference_virial
 from quorum_md.models.potential import WeightedBaseline, composition_offsets
 from toy_models import LennardJones, export
 

@@ -11,11 +11,11 @@ from charged_models import CHARGES_E, cluster, salt, write_charged
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.models import load_potential
-from quorum_md.models._curves import Curves
-from quorum_md.models._ewald import Ewald
+from quorum_md.models.checks.curves import Curves
+from quorum_md.models.checks.derivatives import finite_difference_forces, finite_difference_virial
 from quorum_md.models.committee import assemble
-from quorum_md.models.compiled import CompiledPotential, _needs_kspace
-from quorum_md.models.differences import finite_difference_forces, finite_difference_virial
+from quorum_md.models.compiled import CompiledPotential, needs_kspace
+from quorum_md.models.ewald import Ewald
 from quorum_md.models.frozen import LocalEnergies, freeze
 from quorum_md.models.load import load_quietly
 from quorum_md.models.metatomic import MetatomicPotential
@@ -125,7 +125,7 @@ def test_a_calibrated_file_and_a_member_keep_the_charges(charged, in_torch, tmp_
     members = in_torch.evaluate(salt())[0].member_energies_eV
     assemble([in_torch], tmp_path / "scaled.pt", description="scaled", alpha=2.0)
     scaled = load_potential(tmp_path / "scaled.pt")
-    assert isinstance(scaled, CompiledPotential) and _needs_kspace(tmp_path / "scaled.pt")
+    assert isinstance(scaled, CompiledPotential) and needs_kspace(tmp_path / "scaled.pt")
     found = scaled.evaluate(salt())[0].member_energies_eV
     np.testing.assert_allclose(found, 2 * members - members.mean(), atol=2e-4, rtol=0)
     assert main(["import", str(charged), "--member", "2", "-o", str(tmp_path / "one.pt")]) == 0
@@ -145,7 +145,7 @@ def test_files_with_other_charges_or_a_baseline_compute_their_own(in_torch, tmp_
     )
     np.testing.assert_allclose(both.member_energies_eV, np.concatenate(parts), atol=2e-4, rtol=0)
     assert based.baseline_energy_eV == pytest.approx(parts[1][0], abs=2e-4)
-    assert not _needs_kspace(tmp_path / "both.pt") and not _needs_kspace(tmp_path / "based.pt")
+    assert not needs_kspace(tmp_path / "both.pt") and not needs_kspace(tmp_path / "based.pt")
 
 
 def test_the_kernel_leaves_a_later_format_to_its_own_code(tmp_path, monkeypatch):

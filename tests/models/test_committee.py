@@ -9,7 +9,7 @@ from ase.build import bulk
 from metatomic_ase import MetatomicCalculator
 from scipy.stats import t
 
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.models import load_potential
@@ -229,7 +229,7 @@ def test_full_disk_keeps_the_old_file(lj_file, tmp_path, capsys, monkeypatch):
     out = tmp_path / "out.pt"
     assert main(["import", str(lj_file), str(lj_file), "-o", str(out)]) == 0
     old = out.read_bytes()
-    monkeypatch.setattr("quorum_md._io.files.os.fsync", no_space)
+    monkeypatch.setattr("quorum_md.base.files.os.fsync", no_space)
     assert main(["import", str(lj_file), str(lj_file), "-o", str(out)]) == 2
     assert "No space left" in capsys.readouterr().err
     assert out.read_bytes() == old and [f.name for f in tmp_path.iterdir()] == ["out.pt"]
@@ -276,10 +276,10 @@ def test_check_reports_in_json(lj_atomic_units_file, argon, tmp_path, capsys):
 def test_check_warns_of_forces_that_are_no_gradient(lj_file, argon, tmp_path, monkeypatch, capsys):
     import ase.io
 
-    from quorum_md.models import differences
+    from quorum_md.models.checks import derivatives
 
-    right = differences.finite_difference_forces
-    monkeypatch.setattr(differences, "finite_difference_forces", lambda *a: right(*a) + 0.01)
+    right = derivatives.finite_difference_forces
+    monkeypatch.setattr(derivatives, "finite_difference_forces", lambda *a: right(*a) + 0.01)
     ase.io.write(tmp_path / "a.extxyz", argon)
     arguments = ["check", str(lj_file), str(tmp_path / "a.extxyz"), "--seconds", "0.1"]
     assert main(arguments) == 0

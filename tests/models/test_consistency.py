@@ -13,13 +13,13 @@ import remd_tools
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.ipi.run import check_input
-from quorum_md.lammps import _probe
-from quorum_md.models._consistency import check_size, check_stress
+from quorum_md.lammps import probe
+from quorum_md.models.checks.derivatives import check_size, check_stress
 from quorum_md.models.load import load_quietly
 from quorum_md.phases import analyse, run
-from quorum_md.phases._sampling import checks
-from quorum_md.pinning._probe import probe_potential
+from quorum_md.phases.sampling import checks
 from quorum_md.pinning.crystal import build_box
+from quorum_md.pinning.probe import probe_potential
 
 MEMBERS = """
 import numpy as np
@@ -149,7 +149,7 @@ def test_phases_tests_a_model(write_members, capsys, factor, size_eV, words):
 def test_a_folder_that_has_begun_with_a_wrong_stress_is_not_locked(write_members, monkeypatch):
     write_members(2, 1e-3)
     with monkeypatch.context() as former:
-        former.setattr(_probe, "_check_stress", lambda _: "")
+        former.setattr(probe, "_check_stress", lambda _: "")
         former.setattr(checks, "_refuse_model", lambda *_: None)
         assert run("phases.toml", MPI.COMM_WORLD) == 0
     with pytest.warns(QuorumWarning, match="in a new folder") as warned:

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorum_md.models._data_range import DataRange, ElementRange, common, from_text, measure
+from quorum_md.models.data_range import DataRange, ElementRange, common, from_text, measure
 
 TEXT = """format 1
 cutoff_A 5.0

@@ -15,8 +15,8 @@ from ase import Atoms
 from ase.build import bulk
 
 from density_models import random_potential, write_model
-from quorum_md._io.files import sha256_of
-from quorum_md._processes import native
+from quorum_md.base import native
+from quorum_md.base.files import sha256_of
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import compiled, load_potential
 from quorum_md.models.compiled import CompiledPotential
@@ -329,7 +329,7 @@ def test_no_kernel_for_other_formulas(kernel_files, lj_file, tmp_path, monkeypat
     path, species = kernel_files["odd"]
     atoms = alloy(species)
     monkeypatch.setenv("XDG_CACHE_HOME", with_kernel(tmp_path))
-    known = compiled._network
+    known = compiled.find_network
 
     def another(module):
         found = known(module)
@@ -337,7 +337,7 @@ def test_no_kernel_for_other_formulas(kernel_files, lj_file, tmp_path, monkeypat
         return found
 
     with monkeypatch.context() as m:
-        m.setattr(compiled, "_network", another)
+        m.setattr(compiled, "find_network", another)
         without = load_potential(path)
         assert isinstance(without, MetatomicPotential)
     assert has_kernel(path) and not has_kernel(lj_file)
@@ -379,7 +379,7 @@ def test_a_file_that_was_opened_once_needs_no_torch(kernel_files, tmp_path):
     told = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     digest, energy = told.stdout.split()
     assert digest == sha256_of(path) and float(energy) == expected
-    kept = compiled._kept(digest, None)
+    kept = compiled.kept(digest, None)
     good = kept.read_bytes()
     for at in range(200, len(good), len(good) // 40):
         kept.write_bytes(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :])

@@ -18,9 +18,9 @@ from alarm_tools import range_of
 from fit_tools import rms
 from quorum_md.errors import QuorumWarning
 from quorum_md.models import load_potential
-from quorum_md.models._data_range import RANGE_KEY, from_text
-from quorum_md.models._sanity import examine
+from quorum_md.models.checks.stability import examine
 from quorum_md.models.committee import save
+from quorum_md.models.data_range import RANGE_KEY, from_text
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.properties import potential_of, single_member
 from quorum_md.models.density.training import Training

@@ -24,11 +24,7 @@ from quorum_md.models import load_potential
 from quorum_md.models.density import batches
 from quorum_md.models.density import training as training_module
 from quorum_md.models.density.batches import TrainingBatch, split, structure
-from quorum_md.models.density.fit import (
-    FIT_KEY,
-    FitResult,
-    fit_potential,
-)
+from quorum_md.models.density.fit import FIT_KEY, FitResult, fit_potential
 from quorum_md.models.density.properties import potential_of
 from quorum_md.models.density.training import Trainee, Training, loss
 from quorum_md.models.metatomic import ALPHA_ERROR_KEY, MetatomicPotential

@@ -10,14 +10,14 @@ from ase.io import write
 
 from charged_models import CHARGES_E, cluster, salt, write_charged
 from quorum_md.cli import main
-from quorum_md.cli._types import GIVEN_CHARGES
+from quorum_md.cli.values import GIVEN_CHARGES
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
-from quorum_md.models._ewald import Ewald
 from quorum_md.models.density import training
-from quorum_md.models.density._charge_fit import Charges
+from quorum_md.models.density.charge_fit import Charges
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training
+from quorum_md.models.ewald import Ewald
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*(rests on|uniform background)")
 SMALL = {"n_members": 4, "cutoff_A": 4.5, "n_radial": 4, "n_mixed": 6, "n_partners": 3}

@@ -10,10 +10,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from fit_tools import CUTOFF_A, SMALL, alloys, fitted_trainee, labelled, rms
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models.density.batches import TrainingBatch, check_frames, split, structure
-from quorum_md.models.density.fit import (
-    fit_potential,
-    group_weights,
-)
+from quorum_md.models.density.fit import fit_potential, group_weights
 from quorum_md.models.density.training import Training, loss
 
 # most fits here keep a handful of structures apart, some of them hardly train

@@ -12,7 +12,7 @@ from ase.calculators.emt import EMT
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.consistency import _near_structures, _pair_potential, check_label_units
+from quorum_md.structures.consistency import check_label_units, near_structures, pair_potential
 from quorum_md.structures.label_units import label_unit
 from quorum_md.structures.labels import take_results
 from quorum_md.structures.read import read_frames
@@ -62,7 +62,7 @@ def test_units_that_agree_are_silent(kind, n):
 
 def test_work_between_near_structures_is_the_difference_of_their_energies():
     """Its relative error is of second order in the displacement."""
-    (stress,) = _near_structures(labelled("strained"))
+    (stress,) = near_structures(labelled("strained"))
     assert stress.ratio() == pytest.approx(1.0, abs=1e-4)
     place, step = 0.1 * np.random.default_rng(1).normal(size=(2, 4, 3))
     errors = []
@@ -75,7 +75,7 @@ def test_work_between_near_structures_is_the_difference_of_their_energies():
             results = {"energy": atoms.get_potential_energy(), "forces": atoms.get_forces()}
             atoms.calc = SinglePointCalculator(atoms, **results)
             ends.append(atoms)
-        (work,) = _near_structures(ends)
+        (work,) = near_structures(ends)
         errors.append(float((work.given / work.implied).item()) - 1)
     assert 1e-4 < abs(errors[0]) < 0.1
     assert errors[1] == pytest.approx(errors[0] / 4, rel=0.1)
@@ -84,7 +84,7 @@ def test_work_between_near_structures_is_the_difference_of_their_energies():
 def test_a_pair_potential_tells_the_size_of_energies_and_stress():
     """Of copper and its alloys with gold, which are no pair potentials."""
     for kind in ("crystal", "alloy"):
-        energy, stress = _pair_potential(labelled(kind))
+        energy, stress = pair_potential(labelled(kind))
         assert energy.ratio() == pytest.approx(1.0, abs=0.01)
         assert stress.ratio() == pytest.approx(1.0, abs=0.15)
 

@@ -17,7 +17,7 @@ from ipi_tools import direct, read_members, read_properties, run_input, simulati
 from lammps_tools import NKTV2P, read_dump, run_lammps, single_point, write_data
 from quorum_md.cli import main
 from quorum_md.models import load_potential
-from quorum_md.models.differences import finite_difference_forces, finite_difference_virial
+from quorum_md.models.checks.derivatives import finite_difference_forces, finite_difference_virial
 from toy_models import of_centers
 
 pytest.importorskip("metatrain", reason="needs the extra [train]")

@@ -9,8 +9,8 @@ import toy_models
 from baseline_tools import with_baseline
 from quorum_md.cli import main
 from quorum_md.models import Calibrated, load_potential
-from quorum_md.models._one_member import Member
 from quorum_md.models.load import load_quietly
+from quorum_md.models.one_member import Member
 
 
 def make_calculators():

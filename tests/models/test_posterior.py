@@ -9,13 +9,13 @@ from ase.build import bulk, fcc100
 from ase.calculators.emt import EMT
 
 from quorum_md import QuorumError, load_potential
-from quorum_md.averages._linear_members import are_linear
+from quorum_md.averages.members import are_linear
 from quorum_md.errors import QuorumWarning
-from quorum_md.models._accuracy import compare
 from quorum_md.models.calibrate import calibrate
-from quorum_md.models.density._posterior import bundles, posterior
-from quorum_md.models.density._redraw import training_and_held_out
+from quorum_md.models.checks.accuracy import compare
 from quorum_md.models.density.fit import fit_potential
+from quorum_md.models.density.posterior import bundles, posterior
+from quorum_md.models.density.redraw import training_and_held_out
 from quorum_md.models.density.training import Training
 from quorum_md.models.metatomic import MetatomicPotential
 

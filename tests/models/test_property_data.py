@@ -8,11 +8,11 @@ import pytest
 from ase import Atoms
 from scipy.spatial.transform import Rotation
 
-from quorum_md._physics import electric
+from quorum_md.base import electric
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.models.density._property_data import is_molecule, read_labelled
 from quorum_md.models.density.properties import fit_property
+from quorum_md.models.density.property_data import is_molecule, read_labelled
 from quorum_md.models.density.tensors import fit_tensor
 from quorum_md.models.metatomic import FileOutput
 from quorum_md.structures.read import read_frames

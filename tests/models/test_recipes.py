@@ -17,18 +17,18 @@ from ase.io import write
 from mpi4py import MPI
 
 from quorum_md import load_potential
-from quorum_md._material.box import Frame
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.box import Frame
 from quorum_md.lammps.plugin import build, is_built
 from quorum_md.models.calculators import AsePotential
-from quorum_md.phases._execution import cost as _cost
-from quorum_md.phases._execution.preparation import checked
-from quorum_md.phases._execution.runner import LammpsRunner
-from quorum_md.phases._inner import read_phases
-from quorum_md.phases._sampling.evaluator import Evaluator
-from quorum_md.phases._search.by_potential import prepare_search
-from quorum_md.phases._system.choices import Choices
+from quorum_md.phases.execution import cost as _cost
+from quorum_md.phases.execution.preparation import checked
+from quorum_md.phases.execution.runner import LammpsRunner
+from quorum_md.phases.sampling.evaluator import Evaluator
+from quorum_md.phases.search.by_potential import prepare_search
+from quorum_md.phases.system.choices import Choices
+from quorum_md.phases.system.input import read_phases
 
 MANUAL = Path(__file__).parents[2] / "docs/how-to/models.md"
 FILES = {"py": "members.py", "toml": "phases.toml", "text": "in.ace"}

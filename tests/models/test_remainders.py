@@ -7,17 +7,17 @@ from ase.calculators.emt import EMT
 
 from density_models import random_potential, with_remainders, write_model
 from quorum_md import load_potential
-from quorum_md.averages._linear_members import are_linear
+from quorum_md.averages.members import are_linear
 from quorum_md.cli import main
 from quorum_md.models import Calibrated
-from quorum_md.models._weight_layout import with_changed_weights
 from quorum_md.models.calculators import JoinedPotential
 from quorum_md.models.committee import assemble
 from quorum_md.models.compiled import CompiledPotential, DensityKernel, parameters_of_shipped
 from quorum_md.models.metatomic import FileOutput, MetatomicPotential
 from quorum_md.models.potential import WeightedBaseline, find_model
+from quorum_md.models.weight_layout import with_changed_weights
 from quorum_md.swaps import SwapMonteCarlo
-from quorum_md.tuning._layer import LastLayer
+from quorum_md.tuning.layer import LastLayer
 
 SPECIES = [79, 29, 47]
 

@@ -11,14 +11,14 @@ from ase.build import bulk, molecule
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.calculators.tersoff import Tersoff
 
-from quorum_md.models.density._rough import (
+from quorum_md.models.density.batches import TrainingStructure, structure
+from quorum_md.models.density.rough import (
     Edges,
     RoughPotential,
     fit_rough,
     free_and_bound_eV,
     joined,
 )
-from quorum_md.models.density.batches import TrainingStructure, structure
 
 CUTOFF_A = 5.0
 PAIRS = np.log([[0.3, 0.2], [2.6, 2.2], [4.0, 5.0], [2.8, 2.4]])

@@ -11,10 +11,10 @@ from ase.calculators.emt import EMT
 
 from pair_potential import Pairs, bump, morse
 from quorum_md.errors import QuorumError
-from quorum_md.models import _hot_run, _sanity
-from quorum_md.models._sanity import examine
+from quorum_md.models.checks import hot_run, stability
+from quorum_md.models.checks.stability import examine
 from quorum_md.models.load import load_quietly
-from quorum_md.structures._lengths import MOST_GROWTH
+from quorum_md.structures.lengths import MOST_GROWTH
 from quorum_md.units import BOLTZMANN_EV_K
 
 DEPTH_EV, BOND_A = 0.6, 2.5
@@ -22,7 +22,7 @@ DEPTH_EV, BOND_A = 0.6, 2.5
 
 @pytest.fixture(autouse=True)
 def short_runs(monkeypatch):
-    monkeypatch.setattr(_hot_run, "N_STEPS", 400)
+    monkeypatch.setattr(hot_run, "N_STEPS", 400)
 
 
 def copper(extra=lambda d: 0, depth_eV=DEPTH_EV, bond_A=BOND_A, species=("Cu",)):
@@ -50,7 +50,7 @@ def test_curves_of_morse():
 def test_a_cold_run_is_nearly_harmonic(monkeypatch):
     """The energy is 1.5 kT per atom. In Einstein's model, bonds grow by −kT (φ‴ + 2 φ″/r)/(4 φ″²),
     which is 13 kT/(200 D) of themselves."""
-    monkeypatch.setattr(_hot_run, "N_STEPS", 2000)
+    monkeypatch.setattr(hot_run, "N_STEPS", 2000)
     run, kT_eV = examine(copper(), temperature_K=200).run, 200 * BOLTZMANN_EV_K
     assert run.zero_pressure and (run.n_atoms, run.n_steps) == (48, 2000)
     assert run.energies_eV[10:].mean() == pytest.approx(1.5 * kT_eV, rel=0.06)
@@ -207,13 +207,13 @@ def test_molecules_that_react(depth_eV, failure):
 
     atoms = Atoms("FHHF", [[0, 0, z] for z in (0, 0.92, 2.12, 3.04)], masses=[1] * 4)
     potential = Pairs(["H", "F"], pair, 3.0)
-    run = _hot_run.hot_run(potential, "HF", atoms, 20.0, molecular=True, temperature_K=300)
+    run = hot_run.hot_run(potential, "HF", atoms, 20.0, molecular=True, temperature_K=300)
     assert run.failure == failure
     data = [Atoms("FHH", [[0, 0, z] for z in (0, 2, 2.7)])]  # under pressure their bond is known
     how = {"molecular": True, "temperature_K": 300, "data": data}
-    assert _hot_run.hot_run(potential, "HF", atoms, 20.0, **how).failure == failure
+    assert hot_run.hot_run(potential, "HF", atoms, 20.0, **how).failure == failure
     assert (
-        "bond" not in _hot_run.hot_run(potential, "HF", atoms, 20.0, compressed=True, **how).failure
+        "bond" not in hot_run.hot_run(potential, "HF", atoms, 20.0, compressed=True, **how).failure
     )
 
 
@@ -250,8 +250,8 @@ def test_a_model_that_refuses_atoms_without_neighbours():
 
 def test_emt(monkeypatch):
     """Its cohesive energies were fitted to the measured ones."""
-    monkeypatch.setattr(_hot_run, "N_STEPS", 40)
-    monkeypatch.setattr(_sanity, "STEPS_LEAST", 40)
+    monkeypatch.setattr(hot_run, "N_STEPS", 40)
+    monkeypatch.setattr(stability, "STEPS_LEAST", 40)
     result = examine(load_quietly(EMT()), elements=["Cu"])
     assert result.verdict == "sane"
     assert result.stretches[0].cohesion_eV == pytest.approx(3.51, abs=0.01)

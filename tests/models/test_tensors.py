@@ -10,8 +10,8 @@ from scipy.spatial.transform import Rotation
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models.committee import save
-from quorum_md.models.density import _branches
-from quorum_md.models.density._centrosymmetric import find_reference_quanta
+from quorum_md.models.density import dipole_branches
+from quorum_md.models.density.dipole_branches import find_reference_quanta
 from quorum_md.models.density.tensors import fit_tensor
 from quorum_md.models.metatomic import FileOutput
 from quorum_md.neighbours import NeighborList
@@ -158,7 +158,7 @@ def test_a_ferroelectric_whose_dipole_exceeds_the_quantum():
     features[:, 2, 0] += np.repeat([0, 1, -1], 20)
     exact = 5.2 * features[..., 0]
     frames, labels = [Atoms("H", cell=[4, 4, 4], pbc=True)] * 60, (exact + 2) % 4 - 2
-    local, n_moved = _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+    local, n_moved = dipole_branches.on_one_branch(frames, labels, 0 * labels, features, "M")
     np.testing.assert_allclose(local, exact, atol=1e-12)
     assert n_moved == 40
 
@@ -169,7 +169,9 @@ def test_branches_that_the_data_do_not_decide():
     features = np.zeros((20, 3, 1))
     features[:, 0, 0] = np.repeat([1, -1], 10)
     with pytest.raises(QuorumError, match="structure 10: its M fits on two branches"):
-        _branches.on_one_branch(frames, 3 * features[..., 0], np.zeros((20, 3)), features, "M")
+        dipole_branches.on_one_branch(
+            frames, 3 * features[..., 0], np.zeros((20, 3)), features, "M"
+        )
 
 
 def domains(signs, quanta, spread):
@@ -185,14 +187,14 @@ def domains(signs, quanta, spread):
 @pytest.mark.parametrize("quanta", [1.2, 2.5, 7.9])
 def test_domains_that_are_many_quanta_from_their_labels(signs, quanta):
     frames, labels, exact, features = domains(signs, quanta, 0.02)
-    local, _ = _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+    local, _ = dipole_branches.on_one_branch(frames, labels, 0 * labels, features, "M")
     np.testing.assert_allclose(local, exact, atol=1e-12)
 
 
 def test_a_domain_that_does_not_tell_its_branch():
     frames, labels, _, features = domains([1], 1.2, 0.004)
     with pytest.raises(QuorumError, match="about as well if all labels move"):
-        _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+        dipole_branches.on_one_branch(frames, labels, 0 * labels, features, "M")
 
 
 @pytest.mark.parametrize("signs", [[1], [1, -1]])
@@ -202,8 +204,8 @@ def test_labels_with_or_without_the_half_quantum_of_the_reference(signs, halves)
     reference = np.tile(halves, (60, 1))
     others = 4 * reference, features, "M", reference
     with pytest.warns(QuorumWarning, match="counted from a centrosymmetric"):
-        without, _ = _branches.on_one_branch(frames, labels, *others)
-    whole, _ = _branches.on_one_branch(frames, labels + 4 * reference, *others)
+        without, _ = dipole_branches.on_one_branch(frames, labels, *others)
+    whole, _ = dipole_branches.on_one_branch(frames, labels + 4 * reference, *others)
     np.testing.assert_allclose([without, whole], [exact, exact], atol=1e-12)
 
 

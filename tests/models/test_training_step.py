@@ -11,15 +11,15 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from fit_tools import CUTOFF_A, alloys, fitted_trainee
 from quorum_md.models.density import batches, radial_basis
-from quorum_md.models.density._fence import _soften
-from quorum_md.models.density._gradient import Step, measure_data_loss
-from quorum_md.models.density._prior import (
+from quorum_md.models.density.batches import TrainingBatch, structure
+from quorum_md.models.density.fence import soften
+from quorum_md.models.density.gradient import Step, measure_data_loss
+from quorum_md.models.density.prior import (
     Prior,
-    _compute_radial_root,
-    _measure_contrast,
+    compute_radial_root,
+    measure_contrast,
     whiten_mixing,
 )
-from quorum_md.models.density.batches import TrainingBatch, structure
 
 
 @pytest.fixture(scope="module")
@@ -51,13 +51,13 @@ def test_a_step_has_the_gradient_of_autograd(make_batch, monkeypatch, has_kernel
 def test_the_loss_of_the_fence_has_its_derivative():
     errors, direction = np.random.default_rng(0).normal(size=(2, 3, 5))
     doubts = np.linspace(0.5, 2, 5)
-    low, high = (_soften(errors + x * direction, doubts)[0] for x in (-1e-6, 1e-6))
-    assert np.vdot(_soften(errors, doubts)[1], direction) == pytest.approx((high - low) / 2e-6)
+    low, high = (soften(errors + x * direction, doubts)[0] for x in (-1e-6, 1e-6))
+    assert np.vdot(soften(errors, doubts)[1], direction) == pytest.approx((high - low) / 2e-6)
 
 
 def test_radial_functions_of_the_prior_are_smooth_and_fade(make_batch):
     r_A = CUTOFF_A * torch.tensor([0.6, 0.62, 0.8])
-    values = radial_basis(r_A[None], CUTOFF_A, 12)[0].T @ _compute_radial_root(12, [make_batch()])
+    values = radial_basis(r_A[None], CUTOFF_A, 12)[0].T @ compute_radial_root(12, [make_batch()])
     sizes = values.norm(dim=1)
     expected = (0.6 / 0.8) ** 2 * ((1 - 0.8**6) / (1 - 0.6**6)) ** 2
     assert float(sizes[2] / sizes[0]) == pytest.approx(expected, rel=0.1)
@@ -68,9 +68,9 @@ def test_the_prior_of_molecules_has_unlike_elements_and_reaches_their_neighbours
     water = Atoms("OH2", [(0, 0, 0), (0.96, 0, 0), (-0.24, 0.93, 0)], cell=[3] * 3, pbc=True)
     water.calc = SinglePointCalculator(water, energy=0.0, forces=np.zeros((3, 3)))
     sample = [TrainingBatch([structure(water, [1, 8], np.zeros(2), 6.0)], [0], np.ones(1), 6.0)]
-    assert _measure_contrast(sample) == 1 and _measure_contrast([make_batch()]) < 0.5
+    assert measure_contrast(sample) == 1 and measure_contrast([make_batch()]) < 0.5
     basis = radial_basis(torch.tensor([[1.5, 2.8]]), 6.0, 16)[0]
-    near, far = (basis.T @ _compute_radial_root(16, sample)).norm(dim=1)
+    near, far = (basis.T @ compute_radial_root(16, sample)).norm(dim=1)
     assert float(far / near) == pytest.approx(1, abs=0.1)
 
 

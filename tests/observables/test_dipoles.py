@@ -14,8 +14,8 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.models.metatomic import FileOutput
 from quorum_md.observables import compute, compute_many
-from quorum_md.observables._dipoles import Source
-from quorum_md.structures._molecules import whole_molecules
+from quorum_md.observables.dipoles import Source
+from quorum_md.structures.molecules import whole_molecules
 from water_like import bonds_of, water
 
 E_C, DA_KG, KT_J = 1.602176634e-19, 1.66053907e-27, 1.380649e-23 * 300

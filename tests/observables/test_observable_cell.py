@@ -6,7 +6,7 @@ from ase import Atoms
 from ase.build import bulk, fcc100
 from observable_tools import frames_of
 
-from quorum_md._parsing.elements import mass_Da
+from quorum_md.base.elements import mass_Da
 from quorum_md.errors import QuorumError
 from quorum_md.neighbours import complete_cells
 from quorum_md.observables.structure import cell, composition, density, lattice_parameter, volume

@@ -12,11 +12,7 @@ from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.errors import QuorumError
 from quorum_md.neighbours import complete_cells
 from quorum_md.observables import diffusion as module
-from quorum_md.observables.diffusion import (
-    Followed,
-    per_origin,
-    unwrapped,
-)
+from quorum_md.observables.diffusion import Followed, per_origin, unwrapped
 
 
 def msd(frames, *args, **options):

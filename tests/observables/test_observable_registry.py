@@ -11,7 +11,7 @@ from observable_tools import ipi_frame
 
 from quorum_md.averages import reweight
 from quorum_md.errors import QuorumError
-from quorum_md.observables import _UNITS, RECIPES, Series, Trajectory, compute, compute_many, parse
+from quorum_md.observables import RECIPES, UNITS, Series, Trajectory, compute, compute_many, parse
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ def test_every_recipe_runs_by_name(run):
         assert one.steps[:3].tolist() == [0, 5, 10] and one.unit
         assert one.values.shape[1:] == tuple(len(axis.values) for axis in one.axes)
         assert len(one.values) == len(one.steps)
-        assert one.unit == (_UNITS.get(name) or "1")  # as the manual says
+        assert one.unit == (UNITS.get(name) or "1")  # as the manual says
 
 
 @pytest.mark.parametrize(

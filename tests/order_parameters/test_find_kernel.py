@@ -10,7 +10,7 @@ import pytest
 
 from lammps_tools import BIN, LMP, NIOBIUM, environment, run_lammps
 from plumed_tools import needs_kernel
-from quorum_md._processes import plumed
+from quorum_md.base import plumed
 from quorum_md.errors import QuorumError
 
 INPUT = "UNITS LENGTH=A\nd: DISTANCE ATOMS=1,2\nt: TORSION ATOMS=1-4\nPRINT ARG=d FILE=COLVAR\n"
@@ -57,9 +57,7 @@ def test_a_kernel_gets_its_runtime_or_the_cure_is_named(tmp_path, monkeypatch):
         return done.stdout + done.stderr
 
     assert "2.8752043" in said(BIN / "lmp", "-in", "in.test")  # 3.32 √3/2
-    code = (
-        "import quorum_md._processes.plumed as p, numpy; p.load(p.find_kernel()); print('loaded')"
-    )
+    code = "import quorum_md.base.plumed as p, numpy; p.load(p.find_kernel()); print('loaded')"
     assert said(sys.executable, "-c", code) == "loaded\n"
     if runtime := plumed.needed_runtime(plumed.find_kernel()):
         assert Path(runtime).parent == Path(os.environ["PLUMED_KERNEL"]).parent

@@ -8,7 +8,7 @@ from ase import Atoms
 
 from order_tools import REFERENCE, cluster, program, shaken, structure
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.order_parameters import _library, open_variables
+from quorum_md.order_parameters import library, open_variables
 from sanitised import run_sanitised
 
 CUBIC = "SWITCH={CUBIC D_0=1.2 D_MAX=1.5}"
@@ -179,10 +179,10 @@ def test_units_of_a_file_are_converted(tmp_path):
 def test_without_a_compiler(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.setenv("CXX", "no-such-compiler")
-    _library.cache_clear()
+    library.cache_clear()
     with pytest.raises(QuorumError, match=r"no C\+\+ compiler .*install g"):
         open_variables(REFERENCE / "fccubic.plumed.dat")
-    _library.cache_clear()
+    library.cache_clear()
 
 
 @pytest.mark.slow

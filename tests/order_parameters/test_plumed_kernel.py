@@ -8,7 +8,7 @@ import pytest
 
 from order_tools import LJ, MORE, REFERENCE, ZINCBLENDE, restrained, shaken, skewed, structure
 from plumed_tools import need_actions, needs_kernel
-from quorum_md._processes.plumed import describe, find_kernel
+from quorum_md.base.plumed import describe, find_kernel
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters import open_variables
 

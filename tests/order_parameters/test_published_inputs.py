@@ -6,7 +6,7 @@ from ase.build import bulk
 
 from order_tools import program, shaken, structure
 from plumed_tools import need_actions, needs_kernel
-from quorum_md._processes import plumed
+from quorum_md.base import plumed
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.order_parameters import open_variables
 

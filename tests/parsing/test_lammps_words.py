@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorum_md._parsing.lammps_words import commands_of, words_of
+from quorum_md.base.lammps_words import commands_of, words_of
 from quorum_md.lammps.scripts import Line, law_of, read_script
 from quorum_md.structures.beside import facts_beside
 

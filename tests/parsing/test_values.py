@@ -6,8 +6,8 @@ from typing import Literal
 import numpy as np
 import pytest
 
-from quorum_md._parsing.elements import formula
-from quorum_md._parsing.values import Element, FilePath, convert, unit_of
+from quorum_md.base.elements import formula
+from quorum_md.base.values import Element, FilePath, convert, unit_of
 from quorum_md.errors import QuorumError
 
 NUMBERS = [

@@ -15,12 +15,11 @@ from made_up_dft import MadeUpDft, install
 from made_up_phases import MASSES, Alone, K, use
 from test_phases_dft import MODELS, score
 
-from quorum_md import Diagram, QuorumError, UnfinishedError, combine, phase_diagram, tune
-from quorum_md._dft import calculate
-from quorum_md._dft.handover import SCRIPT, write_calculator
-from quorum_md._phase_diagram import interface
+from quorum_md import Diagram, QuorumError, UnfinishedError, api, combine, phase_diagram, tune
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
+from quorum_md.models.dft import calculate
+from quorum_md.models.dft.handover import SCRIPT, write_calculator
 from quorum_md.phases import run
 
 COPPER = {"formula": "Cu", "structure": "fcc", "folder": "cu"}
@@ -35,8 +34,8 @@ def in_new_folder(tmp_path, monkeypatch):
 def made_up_runs(monkeypatch):
     use(monkeypatch, MODELS)
     monkeypatch.setitem(MASSES, "Nb", 92.906)
-    monkeypatch.setattr(interface, "build_plugin", lambda _: None)
-    monkeypatch.setattr(interface, "run_as_child", lambda path, *_: run(str(path), Alone()))
+    monkeypatch.setattr(api, "build_plugin", lambda _: None)
+    monkeypatch.setattr(api, "run_as_child", lambda path, *_: run(str(path), Alone()))
 
 
 def test_a_calculator_stops_at_its_budget_resumes_and_agrees_with_the_command(monkeypatch):

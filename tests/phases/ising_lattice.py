@@ -9,15 +9,15 @@ from collections import defaultdict
 import numpy as np
 from made_up_phases import MASSES, Alone, K, write
 
-from quorum_md._material.box import Frame
+from quorum_md.lammps.box import Frame
 from quorum_md.neighbours import NeighborList
 from quorum_md.phases import analyse
-from quorum_md.phases._blocks.reference import of_springs_eV
-from quorum_md.phases._execution.workflow import run_with
-from quorum_md.phases._sampling.chemistry.held_sites import ORDER, HeldSites, Rows
-from quorum_md.phases._sampling.chemistry.local_swaps import sum_rates, transmute
-from quorum_md.phases._sampling.chemistry.site_swaps import make_constraint
-from quorum_md.phases._sampling.chemistry.swap_tables import SwapTables
+from quorum_md.phases.blocks.reference import of_springs_eV
+from quorum_md.phases.execution.workflow import run_with
+from quorum_md.phases.sampling.chemistry.held_sites import ORDER, HeldSites, Rows
+from quorum_md.phases.sampling.chemistry.local_swaps import sum_rates, transmute
+from quorum_md.phases.sampling.chemistry.site_swaps import make_constraint
+from quorum_md.phases.sampling.chemistry.swap_tables import SwapTables
 
 _TYPES = np.array([1, 2])
 _SHELLS = {"bcc": (1.18, 1.5), "fcc": (1.35, 1.77)}  # their outer ends, in ρ^(−1/3)

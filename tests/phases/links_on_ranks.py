@@ -6,12 +6,17 @@ from pathlib import Path
 
 from mpi4py import MPI
 
-from quorum_md.lammps._members import Members
-from quorum_md.phases._execution.runner import LammpsRunner
-from quorum_md.phases._inner import JobContext, State, Store, checked, read_choices, read_phases
-from quorum_md.phases._sampling.link_run import run_link
-from quorum_md.phases._sampling.member_run import run_member
-from quorum_md.phases._sampling.state_run import run_state
+from quorum_md.lammps.members import Members
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.execution.preparation import checked
+from quorum_md.phases.execution.runner import LammpsRunner
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.link_run import run_link
+from quorum_md.phases.sampling.member_run import run_member
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.system.choices import read_choices
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.input import read_phases
 
 
 class Plain(JobContext):

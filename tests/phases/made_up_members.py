@@ -7,10 +7,10 @@ import made_up_phases
 import numpy as np
 from made_up_phases import K, Model, state_block
 
-from quorum_md.phases._blocks.store import has_frames
-from quorum_md.phases._planning import job_kinds, member_links
-from quorum_md.phases._sampling import member_run
-from quorum_md.phases._sampling.link_run import BACKWARD, FORWARD
+from quorum_md.phases.blocks.store import has_frames
+from quorum_md.phases.planning import job_kinds, member_links
+from quorum_md.phases.sampling import member_run
+from quorum_md.phases.sampling.link_run import BACKWARD, FORWARD
 
 
 @dataclass

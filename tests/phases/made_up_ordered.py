@@ -13,8 +13,8 @@ from made_up_phases import K, Model, correlated
 from scipy.interpolate import RectBivariateSpline
 from scipy.optimize import brentq
 
-from quorum_md._material.order import DISORDERS
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.lammps.stability import DISORDERS
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
 
 BOND_EV = K * 1000 * np.arcsinh(1)
 B2 = 'B2 = { structure = "cesiumchloride", formula = "CuAg", fractions = [0.42, 0.58] }'

@@ -11,14 +11,14 @@ import numpy as np
 from scipy.special import xlogy
 
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.reference import SIZE_ERROR_KT, of_fluid_eV, of_springs_eV
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._execution import runner as _runner
-from quorum_md.phases._execution import workflow as _workflow
-from quorum_md.phases._fit import measurements, phase_runs, phonons
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling import lengths
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.phases.blocks.reference import SIZE_ERROR_KT, of_fluid_eV, of_springs_eV
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.execution import runner as _runner
+from quorum_md.phases.execution import workflow as _workflow
+from quorum_md.phases.fit import measurements, phase_runs, phonons
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling import lengths
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
 from quorum_md.units import BOLTZMANN_EV_K as K
 from quorum_md.units import EV_A3_GPA
 
@@ -197,14 +197,14 @@ def use_long_states(monkeypatch):
 
 def as_groups(monkeypatch, n_groups):
     """Let one process do the jobs of many groups. Returns a list that gets those of each round."""
-    rounds, deal = [], _workflow._Workflow._deal
+    rounds, deal = [], _workflow.Workflow._deal
 
     def dealt(workflow, *arguments):
         workflow.group_counts = {1: n_groups}
         rounds.append(hands := deal(workflow, *arguments))
         return [[job for hand in hands for job in hand]]
 
-    monkeypatch.setattr(_workflow._Workflow, "_deal", dealt)
+    monkeypatch.setattr(_workflow.Workflow, "_deal", dealt)
     return rounds
 
 

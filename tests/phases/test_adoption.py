@@ -10,24 +10,24 @@ from ase.build import bulk, make_supercell
 from made_up_phases import write
 from mpi4py import MPI
 
-from quorum_md._material.box import Frame
-from quorum_md._material.stability import LOSES_PEAKS
-from quorum_md._material.symmetry import idealise, symmetry_of
 from quorum_md.errors import QuorumError
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.phase_runs import PhaseRuns
-from quorum_md.phases._planning.adoption import MOST_ADOPTIONS, adopt_crystal
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.product import find_product, read_product, span_lattice
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.adopted import write_adopted
-from quorum_md.phases._system.choices import read_choices, write_choices
-from quorum_md.phases._system.grid import State
-from quorum_md.phases._system.input import SearchTable, read_phases
-from quorum_md.phases._system.prototypes import PROTOTYPES
-from quorum_md.phases._system.system import system_with
+from quorum_md.lammps.box import Frame
+from quorum_md.lammps.stability import LOSES_PEAKS
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.phases.planning.adoption import MOST_ADOPTIONS, adopt_crystal
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.product import find_product, read_product, span_lattice
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.adopted import write_adopted
+from quorum_md.phases.system.choices import read_choices, write_choices
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.input import SearchTable, read_phases
+from quorum_md.phases.system.prototypes import PROTOTYPES
+from quorum_md.phases.system.system import system_with
+from quorum_md.structures.symmetry import idealise, symmetry_of
 
 AXIS = "Cu", "Ag"
 RANGE = "temperatures_K = [900, 1300]"
@@ -148,7 +148,7 @@ def test_a_compound_that_never_holds_competes_with_its_successor(tmp_path):
 def test_a_state_with_the_sites_of_the_successor_ends_a_compound(tmp_path, monkeypatch):
     system = read_system(write_searched(tmp_path, COMPOUND))
     system = replace(system, choices=replace(system.choices, successors={"AB": "B2"}))
-    monkeypatch.setattr("quorum_md.phases._fit.phase_runs.find_new_symmetry", lambda *_: "Pm-3m")
+    monkeypatch.setattr("quorum_md.phases.fit.phase_runs.find_new_symmetry", lambda *_: "Pm-3m")
     store = Store(system, next(x for x in system.phases if x.name == "AB"))
     state = PhaseRuns(system, store).find_column(0.5).states[1]
     store.write("state", state, 0, {"change": "", "steps": 1})

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from quorum_md.phases._fit.smooth import Datum
-from quorum_md.phases._planning.allocation import MARGIN, ErrorForecast, allocate_factors
+from quorum_md.phases.fit.smooth import Datum
+from quorum_md.phases.planning.allocation import MARGIN, ErrorForecast, allocate_factors
 
 
 def test_steps_follow_the_root_of_variance_over_cost():

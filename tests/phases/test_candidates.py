@@ -8,13 +8,13 @@ from ase.build import bulk
 from made_up_phases import K, Model, diagram_of, rms, use, use_in_memory, write
 
 from quorum_md import Diagram
-from quorum_md._material.stability import GAINS_PEAKS
-from quorum_md._material.symmetry import symmetry_of
-from quorum_md.phases._execution import runner as _runner
-from quorum_md.phases._fit import measurements
-from quorum_md.phases._planning.candidates import _find_twin
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.lammps.stability import GAINS_PEAKS
+from quorum_md.phases.execution import runner as _runner
+from quorum_md.phases.fit import measurements
+from quorum_md.phases.planning.candidates import find_twin
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
+from quorum_md.structures.symmetry import symmetry_of
 
 RANGE = "temperatures_K = [1100, 1500]"
 FCC = Model(lambda T, P, x: -3.0 + 0 * T)
@@ -109,7 +109,7 @@ def test_a_candidate_is_known_as_bcc_after_b2_has_taken_that_over(tmp_path):
     assert [x.name for x in system.phases] == ["B2"]
     state = State(1100.0, 0.0, 0.0)
     means = SimpleNamespace(new_symmetry=symmetry_of(bulk("W")))
-    assert _find_twin(SimpleNamespace(system=system, states={state: means}), state) == "bcc"
+    assert find_twin(SimpleNamespace(system=system, states={state: means}), state) == "bcc"
 
 
 @pytest.mark.parametrize(("mixing_eV", "is_kept"), [(0.0, False), (-0.2, True)])

@@ -9,24 +9,24 @@ from scipy.optimize import fsolve
 from test_phases_binary import molten, potentials, regular
 from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
 
-from quorum_md._material.stability import MELTS, SHEARS
-from quorum_md.diagram._bases import Constant
-from quorum_md.diagram._boundaries.continuation import advise_on_end, continue_phase
-from quorum_md.diagram._boundaries.fields import trace_regions
-from quorum_md.diagram._boundaries.hull import Field, Hulls
-from quorum_md.diagram._correction import Term
-from quorum_md.diagram._output.regions import keep_known, mark_vague
-from quorum_md.diagram._surface import Surface, make_states
+from quorum_md.diagram.bases import Constant
+from quorum_md.diagram.boundaries.continuation import advise_on_end, continue_phase
+from quorum_md.diagram.boundaries.fields import trace_regions
+from quorum_md.diagram.boundaries.hull import Field, Hulls
+from quorum_md.diagram.correction import Term
+from quorum_md.diagram.output.regions import keep_known, mark_vague
+from quorum_md.diagram.surface import Surface, make_states
+from quorum_md.lammps.stability import MELTS, SHEARS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution import preparation as _preparation
-from quorum_md.phases._execution import runner as _runner
-from quorum_md.phases._fit import supercooled
-from quorum_md.phases._fit.free_energy import PhaseFit
-from quorum_md.phases._planning.candidates import _estimate_heights_eV
-from quorum_md.phases._planning.goals import list_error_targets
-from quorum_md.phases._planning.ranges import begin_search_at
-from quorum_md.phases._planning.refinement import further_jobs
-from quorum_md.phases._planning.widening import _is_solid
+from quorum_md.phases.execution import preparation as _preparation
+from quorum_md.phases.execution import runner as _runner
+from quorum_md.phases.fit import supercooled
+from quorum_md.phases.fit.free_energy import PhaseFit
+from quorum_md.phases.planning.candidates import estimate_heights_eV
+from quorum_md.phases.planning.goals import list_error_targets
+from quorum_md.phases.planning.ranges import begin_search_at
+from quorum_md.phases.planning.refinement import further_jobs
+from quorum_md.phases.planning.widening import is_solid
 
 GOAL = "[goal]\nerror_K = 30\n"
 FCC = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 1] }\n'
@@ -172,7 +172,7 @@ def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp
     given = f"temperatures_K = {[*diagram.temperatures_K]}"
     assert count_solid_targets(analyse(write(tmp_path, phases, given)))
     row = [Field(2, 0.0, 0.1), Field(0, 0.2, 0.4), Field(1, 0.5, 1.0)]
-    are_solid = [_is_solid(diagram._fitted.binary.hulls, row, x) for x in (0.15, 0.2, 0.4, 1.0)]
+    are_solid = [is_solid(diagram._fitted.binary.hulls, row, x) for x in (0.15, 0.2, 0.4, 1.0)]
     assert are_solid == [False, False, True, True]
 
 
@@ -206,7 +206,7 @@ def test_a_candidate_is_not_judged_by_a_polynomial_far_from_its_states(monkeypat
     use_in_memory(monkeypatch, models)
     runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [700, 2000]", GOAL)._fitted
     phase_runs = runs.get_runs("fcc")
-    kelvins, heights_eV, _ = _estimate_heights_eV(
+    kelvins, heights_eV, _ = estimate_heights_eV(
         runs, phase_runs, runs.phase("fcc"), max(phase_runs.states)
     )
     hottest = make_states(kelvins[-1], 0, 0)

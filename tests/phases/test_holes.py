@@ -10,21 +10,22 @@ from ase.build import bulk
 from mpi4py import MPI
 
 import pin_tools
-from quorum_md._material.collapse import CollapseError, CollapseGuard, has_overlap
-from quorum_md._material.npt import PlainRun
-from quorum_md._messages.reasons import Kind
+from quorum_md.base.reasons import Kind
 from quorum_md.cli import main
+from quorum_md.lammps.collapse import CollapseError, CollapseGuard, has_overlap
+from quorum_md.lammps.plain_run import PlainRun
 from quorum_md.phases import analyse
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._inner import find_phases, read_finished_search, read_phases
-from quorum_md.phases._planning.ranges import begin_search_at
-from quorum_md.phases._sampling.anchor_run import run_anchor
-from quorum_md.phases._sampling.box import Box, JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.start import ideal_frame
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.execution.preparation import find_phases
+from quorum_md.phases.planning.ranges import begin_search_at
+from quorum_md.phases.sampling.anchor_run import run_anchor
+from quorum_md.phases.sampling.box import Box, JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.start import ideal_frame
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_finished_search, read_system
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.input import read_phases
 
 ATTRACTION = "pair_style gauss 4\npair_coeff * * 1 0.2\n"
 # a Morse potential with a well of finite depth inside, so that LAMMPS itself never fails

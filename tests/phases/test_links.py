@@ -9,21 +9,21 @@ from ase.build import bulk
 from made_up_phases import Alone, Model, rms, use, write
 
 from quorum_md import Diagram
-from quorum_md._material.box import Frame
-from quorum_md._material.stability import MELTS
-from quorum_md._messages.reasons import Kind
+from quorum_md.base.reasons import Kind
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.box import Frame
+from quorum_md.lammps.stability import MELTS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution import runner as _runner
-from quorum_md.phases._execution.preparation import describe_input
-from quorum_md.phases._execution.progress import PassProgress
-from quorum_md.phases._execution.workflow import run_with
-from quorum_md.phases._fit.link.estimate import estimate_link
-from quorum_md.phases._planning.links import find_fault_of_surrogate
-from quorum_md.phases._sampling.link_run import BACKWARD, FORWARD, LINK, count_unlike_pairs
-from quorum_md.phases._system.grid import State
-from quorum_md.phases._system.surrogate_rounds import SurrogateRounds
+from quorum_md.phases.execution import runner as _runner
+from quorum_md.phases.execution.preparation import describe_input
+from quorum_md.phases.execution.progress import PassProgress
+from quorum_md.phases.execution.workflow import run_with
+from quorum_md.phases.fit.link.estimate import estimate_link
+from quorum_md.phases.planning.links import find_fault_of_surrogate
+from quorum_md.phases.sampling.link_run import BACKWARD, FORWARD, LINK, count_unlike_pairs
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.surrogate_rounds import SurrogateRounds
 from quorum_md.units import BOLTZMANN_EV_K as K
 
 N = 200

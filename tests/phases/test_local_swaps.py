@@ -9,24 +9,24 @@ from mpi4py import MPI
 from scipy.special import comb, logit, softmax
 from test_phases_swaps import ORDERING_EV, chain_eV
 
-from quorum_md._material.box import Frame
 from quorum_md.averages.timeseries import variance_of_mean
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.measurements import _of_swaps, error_of, state_means
-from quorum_md.phases._sampling.box import Box, JobContext
-from quorum_md.phases._sampling.chemistry.local_swaps import (
+from quorum_md.lammps.box import Frame
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.measurements import error_of, of_swaps, state_means
+from quorum_md.phases.sampling.box import Box, JobContext
+from quorum_md.phases.sampling.chemistry.local_swaps import (
     Constraint,
     find_swap_tables,
     sum_rates,
     transmute,
 )
-from quorum_md.phases._sampling.chemistry.swap_tables import SwapTables
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.start import ideal_frame
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.sampling.chemistry.swap_tables import SwapTables
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.start import ideal_frame
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 
 TYPES = np.array([1, 2])
 FCC = 'structure = "fcc", formula = "CuNi", lattice_A = 3.7'
@@ -155,14 +155,14 @@ def test_bennetts_slope_is_that_of_a_ring_of_ising_spins():
     def compute_infinite_eV(x):
         return (chain_eV(300, x + 1e-5) - chain_eV(300, x - 1e-5)) / 2e-5
 
-    limit_eV = _of_swaps(state, np.full(9, mean / n_atoms), -0.06, n_atoms).value_eV
+    limit_eV = of_swaps(state, np.full(9, mean / n_atoms), -0.06, n_atoms).value_eV
     of_size_eV = limit_eV - compute_infinite_eV(mean / n_atoms)
     assert abs(of_size_eV) < 2 * kT_eV / n_atoms
     found = []
     for run in np.reshape(rows[100:], (20, 100, 3)):
         exact_eV = compute_infinite_eV(run[:, 0].mean()) + of_size_eV
         for rates in (run[:, 1:], None):
-            slope = _of_swaps(state, run[:, 0], -0.06, n_atoms, rates=rates)
+            slope = of_swaps(state, run[:, 0], -0.06, n_atoms, rates=rates)
             found.append((slope.value_eV - exact_eV, error_of(slope, [slope])))
     misses_eV, errors_eV = np.transpose(found)
     assert 0.6 < rms(misses_eV[::2] / errors_eV[::2]) < 1.4
@@ -191,7 +191,7 @@ def test_an_alloy_has_the_same_slopes_as_by_the_swaps_of_lammps(tmp_path, monkey
     fractions = 0.1, 0.3, 0.5, 0.7, 0.9
     local = np.array([measure_slope(context, x, 4000) for x in fractions])
     monkeypatch.setattr(
-        "quorum_md.phases._sampling.chemistry.swaps.find_swap_tables", lambda *_: None
+        "quorum_md.phases.sampling.chemistry.swaps.find_swap_tables", lambda *_: None
     )
     whole = np.array([measure_slope(context, x, 4000) for x in fractions])
     assert 0.3 < rms((local - whole)[:, 0] / np.hypot(local, whole)[:, 1]) < 1.7

@@ -7,23 +7,23 @@ from scipy.optimize import brentq
 from test_local_swaps import make_context
 from test_phases_lammps import diagram_of
 
-from quorum_md._material.box import Frame
-from quorum_md._messages.reasons import kind_of
-from quorum_md.diagram._bases import Polynomials
-from quorum_md.diagram._surface import FRACTION, Stencil, fit_surface, make_states
+from quorum_md.base.reasons import kind_of
+from quorum_md.diagram.bases import Polynomials
+from quorum_md.diagram.surface import FRACTION, Stencil, fit_surface, make_states
+from quorum_md.lammps.box import Frame
 from quorum_md.phases import analyse
-from quorum_md.phases._blocks.store import unpack_frames
-from quorum_md.phases._fit import free_energy
-from quorum_md.phases._fit.measurements import state_means
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling import anchor_run
-from quorum_md.phases._sampling.anchor_run import anchor_start, energy_at, scaled_box
-from quorum_md.phases._sampling.checks import checked_facts
-from quorum_md.phases._sampling.lengths import FULL_STEPS
-from quorum_md.phases._sampling.start import has_cavity, ideal_frame
-from quorum_md.phases._sampling.state_dynamics import has_fluctuated
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.blocks.store import unpack_frames
+from quorum_md.phases.fit import free_energy
+from quorum_md.phases.fit.measurements import state_means
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling import anchor_run
+from quorum_md.phases.sampling.anchor_run import anchor_start, energy_at, scaled_box
+from quorum_md.phases.sampling.checks import checked_facts
+from quorum_md.phases.sampling.lengths import FULL_STEPS
+from quorum_md.phases.sampling.start import has_cavity, ideal_frame
+from quorum_md.phases.sampling.state_dynamics import has_fluctuated
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.system.grid import State
 
 KOB_ANDERSEN = """pair_style lj/cut 5.5
 pair_coeff 1 1 0.10 2.2 5.5
@@ -79,7 +79,7 @@ def test_each_direct_cycle_begins_with_another_frame(tmp_path, monkeypatch):
         begun.append(frame)
         return {"change": ""}
 
-    monkeypatch.setattr(anchor_run, "_switch", note_frame)
+    monkeypatch.setattr(anchor_run, "switch", note_frame)
     for number in range(4):
         anchor_run.run_anchor(context, state, number, 100, start)
     kept = {np.sort(x.scaled, axis=None).tobytes(): x for x in unpack_frames(first)}

@@ -14,16 +14,16 @@ from test_phases_binary import SOLUTIONS, molten, potentials, regular
 from test_phases_estimates import FCC, MELT, RANGE, TWO
 
 from quorum_md import Diagram
-from quorum_md._material.stability import DOES_NOT_FLOW, FREEZES, MELTS
 from quorum_md.cli import main
+from quorum_md.lammps.stability import DOES_NOT_FLOW, FREEZES, MELTS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._fit.link.member_estimate import estimate_member
-from quorum_md.phases._fit.link.member_term import sum_member_costs
-from quorum_md.phases._output.report import numbers
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._planning.budget import count_steps_left
-from quorum_md.phases._sampling.box import StoppedError
-from quorum_md.phases._sampling.link_run import BACKWARD, FORWARD
+from quorum_md.phases.fit.link.member_estimate import estimate_member
+from quorum_md.phases.fit.link.member_term import sum_member_costs
+from quorum_md.phases.output.report import numbers
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.planning.budget import count_steps_left
+from quorum_md.phases.sampling.box import StoppedError
+from quorum_md.phases.sampling.link_run import BACKWARD, FORWARD
 from quorum_md.units import EV_A3_GPA, KJ_MOL_EV
 
 UNIT_EV = K * 1300 * 1.5**0.5  # the spread of the gap of one atom that gives ε = 1 at 1300 K

@@ -11,16 +11,16 @@ from mpi4py import MPI
 from morse_members import read_counts, write_members
 from quorum_md.cli import main
 from quorum_md.lammps import plugin
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._execution.runner import LammpsRunner
-from quorum_md.phases._fit.link.member_estimate import estimate_member
-from quorum_md.phases._planning.jobs import Job
-from quorum_md.phases._sampling import member_run
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.execution.runner import LammpsRunner
+from quorum_md.phases.fit.link.member_estimate import estimate_member
+from quorum_md.phases.planning.jobs import Job
+from quorum_md.phases.sampling import member_run
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 from toy_models import LennardJones, export
 
 DEEPER = 1.15

@@ -20,15 +20,15 @@ from made_up_phases import (
 from test_phases_binary import SOLUTIONS, eutectic, molten, regular
 
 from quorum_md import QuorumError
-from quorum_md._material.stability import BOILS, FREEZES, LOSES_PEAKS, MELTS, SEPARATES
+from quorum_md.lammps.stability import BOILS, FREEZES, LOSES_PEAKS, MELTS, SEPARATES
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution import workflow as _workflow
-from quorum_md.phases._fit.columns import Column
-from quorum_md.phases._fit.phase_runs import PhaseRuns
-from quorum_md.phases._planning.near_hull import has_first_pass
-from quorum_md.phases._planning.refinement import plan_anchors_at_melting
-from quorum_md.phases._planning.widening import list_steps_to_threats
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.execution import workflow as _workflow
+from quorum_md.phases.fit.columns import Column
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.phases.planning.near_hull import has_first_pass
+from quorum_md.phases.planning.refinement import plan_anchors_at_melting
+from quorum_md.phases.planning.widening import list_steps_to_threats
+from quorum_md.phases.system.grid import State
 
 GOAL = "[goal]\nerror_K = 30\n"
 LINE = SOLUTIONS.split("\n")[1] + '\nfcc = { structure = "fcc", formula = "Cu" }'
@@ -168,8 +168,8 @@ def test_a_raised_range_keeps_the_results_until_it_has_run(monkeypatch, tmp_path
 def test_a_run_that_stops_after_any_round_calls_nothing_wrong_ok(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, make_models())
     path = write(tmp_path, SOLUTIONS, "temperatures_K = [900, 1450]", GOAL)
-    run_round = _workflow._Workflow._run_round
-    monkeypatch.setattr(_workflow._Workflow, "_run_round", lambda *x: not run_round(*x))
+    run_round = _workflow.Workflow._run_round
+    monkeypatch.setattr(_workflow.Workflow, "_run_round", lambda *x: not run_round(*x))
     exact_K = np.array([eutectic(*make_models().values())[0], 1230, 1350])
     are_unfinished = []
     while run(path, Alone()):

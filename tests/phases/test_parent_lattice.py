@@ -13,19 +13,19 @@ from mpi4py import MPI
 from scipy.special import xlogy
 
 from quorum_md import Diagram
-from quorum_md.diagram._boundaries.continuation import _mark_ends_in_solution
-from quorum_md.diagram._parent import compute_cluster_kT
+from quorum_md.diagram.boundaries.continuation import mark_ends_in_solution
+from quorum_md.diagram.parent import compute_cluster_kT
 from quorum_md.errors import QuorumError
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit import phonons
-from quorum_md.phases._fit.measurements import error_of, state_means
-from quorum_md.phases._planning.jobs import Job
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.chemistry import swaps
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_with_order
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit import phonons
+from quorum_md.phases.fit.measurements import error_of, state_means
+from quorum_md.phases.planning.jobs import Job
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.chemistry import swaps
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_with_order
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 
 BCC_K = 157.38  # the coupling for which B2 orders at 1000 K
 FCC_K = 471.5
@@ -203,8 +203,8 @@ def test_a_stronger_coupling_opens_no_gap_where_the_order_sets_in(brass, factor)
 
 def test_a_superstructure_ends_within_a_solution_only_if_that_covers_its_end(gamma):
     solution, ordered = gamma._equilibria.free_energies
-    assert _mark_ends_in_solution(ordered, [solution, ordered]).tolist() == [True, False]
-    assert not _mark_ends_in_solution(solution, [solution, ordered]).any()
+    assert mark_ends_in_solution(ordered, [solution, ordered]).tolist() == [True, False]
+    assert not mark_ends_in_solution(solution, [solution, ordered]).any()
 
 
 @pytest.mark.slow

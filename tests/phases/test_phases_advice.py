@@ -9,13 +9,13 @@ from made_up_phases import Alone, K, Model, diagram_of, rms, state_block, use, w
 from matplotlib.collections import PolyCollection
 from test_phases_estimates import FCC, MELT, RANGE, THREE, TWO, score
 
-from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS, SHEARS
-from quorum_md.diagram._output.figure import make_figure
+from quorum_md.diagram.output.figure import make_figure
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS, SHEARS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._output.report import lines, numbers, shortfalls
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling import state_run
+from quorum_md.phases.output.report import lines, numbers, shortfalls
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling import state_run
 
 HCP = 'fcc = { structure = "hcp", formula = "Cu" }\nmelt = { melt = "Cu" }'
 
@@ -177,7 +177,7 @@ def test_melt_that_failed_from_its_lattice_is_cooled_in_a_higher_range(tmp_path,
 
     use(monkeypatch, {"fcc": FCC, "melt": MELT})
     monkeypatch.setattr(job_kinds, "run_state", state_run.run_state)
-    monkeypatch.setattr(state_run, "_attempt", attempt)
+    monkeypatch.setattr(state_run, "attempt", attempt)
     assert diagram_of(tmp_path, TWO, "temperatures_K = [1100, 1350]").phases == ("fcc",)
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert (abs(score(found, 1300)) < 3, found.verdict) == (True, "ok")

@@ -21,9 +21,9 @@ from test_phases_swaps import CHAINS, ORDERING_EV, SECOND_EV, chain_eV, ising
 
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.alloy.formula import apportioned, merged, sites_in
-from quorum_md.phases._system.alloy.sites import arrangements
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.alloy.formula import apportioned, merged, sites_in
+from quorum_md.phases.system.alloy.sites import arrangements
 
 ELEMENTS = ["Al", "Co", "Cr", "Fe", "Ni", "Ti", "Zr", "C", "Ba", "O"]
 SOFT = "pair_style morse 3.1\npair_coeff * * 0.4 1.6 2.55\npair_modify shift yes\nmass * 60\n"
@@ -248,7 +248,7 @@ def test_a_folder_of_an_antifluorite_on_the_wrong_sites_is_refused(tmp_path, mon
     use(monkeypatch, {"x": FCC})
     path = write(tmp_path, alloy("fluorite", "Cu2Ag"), elements=["Cu", "Ag"])
     with monkeypatch.context() as former:
-        former.setattr("quorum_md._material.cells._order_for_fluorite", str)
+        former.setattr("quorum_md.lammps.cells._order_for_fluorite", str)
         assert run(path, Alone()) == 0
     for resume in (analyse, lambda x: run(x, Alone())):
         with pytest.raises(QuorumError, match="antifluorite had its atoms on the wrong sites"):

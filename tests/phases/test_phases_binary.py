@@ -7,11 +7,11 @@ import pytest
 from made_up_phases import K, Model, diagram_of, rms, use_in_memory, use_long_states
 from scipy.optimize import brentq, fsolve
 
-from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.cli import main
-from quorum_md.diagram._boundaries.compositions import judge_solubility
-from quorum_md.diagram._surface import make_states
-from quorum_md.verification._transitions import other_points
+from quorum_md.diagram.boundaries.compositions import judge_solubility
+from quorum_md.diagram.surface import make_states
+from quorum_md.lammps.stability import FREEZES, MELTS
+from quorum_md.verification.transitions import other_points
 
 SOLUTIONS = """fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 1] }
 melt = { melt = "CuAg", fractions = [0, 1] }"""

@@ -8,7 +8,7 @@ import test_phases_melting_range as alloy
 import test_phases_ordered as ordered
 
 from quorum_md.diagram import Diagram
-from quorum_md.phases._blocks.store import Store
+from quorum_md.phases.blocks.store import Store
 
 
 def change_gaps(monkeypatch, compute_gaps_eV):

@@ -21,14 +21,14 @@ from quorum_md import QuorumError
 from quorum_md.cli import main
 from quorum_md.figures import save
 from quorum_md.units import EV_A3_GPA
-from quorum_md.verification import _correction, _phase_cells, frames_of_phases, verify_transitions
-from quorum_md.verification._cells import UselessCells
-from quorum_md.verification._correction import measure_deficits
-from quorum_md.verification._figure import figure
-from quorum_md.verification._frames import RunFrames
-from quorum_md.verification._phase_cells import SmallCells, small_starts
-from quorum_md.verification._sample import Sample
-from quorum_md.verification._tie_cells import places_of_tie_lines
+from quorum_md.verification import correction, frames_of_phases, phase_cells, verify_transitions
+from quorum_md.verification.boundaries import places_of_tie_lines
+from quorum_md.verification.cells import UselessCells
+from quorum_md.verification.correction import measure_deficits
+from quorum_md.verification.frames import RunFrames
+from quorum_md.verification.output import figure
+from quorum_md.verification.phase_cells import SmallCells, small_starts
+from quorum_md.verification.sample import Sample
 
 FCC, BCC = (f'{x} = {{ structure = "{x}", formula = "Cu" }}\n' for x in ("fcc", "bcc"))
 MELT = 'melt = { melt = "Cu" }\n'
@@ -66,8 +66,8 @@ def use(monkeypatch, tmp_path):
         return plain(model, context, *job) | {"mean_cell_A": cell_A}
 
     monkeypatch.setattr(made_up_phases, "state_block", state_block)
-    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)
     monkeypatch.chdir(tmp_path)
     return lambda models: made_up_phases.use(monkeypatch, models)
 
@@ -162,9 +162,7 @@ def test_lines_and_their_triple_point(use, tmp_path, capsys):
 
 def test_a_transition_along_the_pressure(use, tmp_path, monkeypatch):
     truths, cells = changed(MODELS, melt=lambda *_: 0.003), []
-    monkeypatch.setattr(
-        _phase_cells, "sample_of", lambda *x: cells.append(x[1]) or drawn_sample(*x)
-    )
+    monkeypatch.setattr(phase_cells, "sample_of", lambda *x: cells.append(x[1]) or drawn_sample(*x))
     use(MODELS)
     state = "temperatures_K = 1400\npressure_GPa = [0, 8]"
     diagram_of(tmp_path, FCC + MELT, state, "[run]\natoms = 1000\ntimestep_factor = 0.1")
@@ -207,9 +205,9 @@ def test_error_of_small_melts_that_are_partly_frozen(
 
     use(MODELS)
     diagram_of(tmp_path, FCC + MELT, f"temperatures_K = {state}")
-    monkeypatch.setattr(_phase_cells, "sample_of", sample_of)
+    monkeypatch.setattr(phase_cells, "sample_of", sample_of)
     (without,) = verify_transitions("phases.toml", code, n=30).results.values()
-    monkeypatch.setattr(_correction, "measure_deficits", measure_deficits)
+    monkeypatch.setattr(correction, "measure_deficits", measure_deficits)
     (result,) = verify_transitions("phases.toml", code, n=30).results.values()
     whole = 0.004 / (1.2 * K if result.unit == "K" else 3e-3)
     size_error = np.sqrt(result.run_error**2 - without.run_error**2)
@@ -347,7 +345,7 @@ def test_a_cell_that_does_not_hold_costs_only_its_own_transition(use, tmp_path, 
 
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.5 + 0.4 * K * (1100 - T))}
     use(models)
-    monkeypatch.setattr(_phase_cells, "sample_of", sample_of)
+    monkeypatch.setattr(phase_cells, "sample_of", sample_of)
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1000, 1450]")
     found = verify_transitions("phases.toml", dft(models, models))
     assert [*found.results] == ["fcc → bcc"] and "bcc → melt: is not verified" in found.notes[0]
@@ -361,7 +359,7 @@ def test_a_phase_without_single_points_may_replace_a_crystal(
     use, tmp_path, monkeypatch, above_K, verdict
 ):
     """DFT raises the melt by 3 meV. At its melting point, bcc lies 0.7 or 21 meV above fcc."""
-    monkeypatch.setattr("quorum_md.verification._transitions.list_rival_places", lambda *_: [])
+    monkeypatch.setattr("quorum_md.verification.transitions.list_rival_places", lambda *_: [])
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.5 + 0.4 * K * (above_K - T))}
     use(models)
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1150, 1400]", "[goal]\nerror_K = 5")

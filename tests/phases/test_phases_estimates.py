@@ -10,12 +10,12 @@ import pytest
 from made_up_phases import Alone, K, Model, diagram_of, rms, use, write
 from scipy.optimize import brentq, fsolve
 
-from quorum_md._material.stability import BOILS, FREEZES, MELTS, SHEARS
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.stability import BOILS, FREEZES, MELTS, SHEARS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._output.report import lines, missing_phases, shortfalls
-from quorum_md.phases._planning import doubts, job_kinds, rules
+from quorum_md.phases.output.report import lines, missing_phases, shortfalls
+from quorum_md.phases.planning import doubts, job_kinds, rules
 
 TWO = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
 THREE = TWO + '\nbcc = { structure = "bcc", formula = "Cu" }'
@@ -215,7 +215,7 @@ def test_unseen_change_opens_the_loop_of_two_anchors(melting, tmp_path):
     assert found.reason_kinds[0] == "open_cycle"
 
 
-@pytest.mark.parametrize(("short", "verdict"), [(doubts._SHORT, "ok"), (0, "doubtful")])
+@pytest.mark.parametrize(("short", "verdict"), [(doubts.SHORT, "ok"), (0, "doubtful")])
 def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatch, short, verdict):
     """The enthalpy of the melt has a part so slow that one block does not show it."""
 
@@ -225,7 +225,7 @@ def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatc
         return block | {"enthalpy_eV": block["enthalpy_eV"] + slow * 50 / n_steps**0.5}
 
     monkeypatch.setattr(made_up_phases, "state_block", state_block)
-    monkeypatch.setattr(doubts, "_SHORT", short)
+    monkeypatch.setattr(doubts, "SHORT", short)
     use(monkeypatch, melting)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [800, 1900]", "[goal]\nerror_K = 60")
     assert diagram._fitted.fits[1].is_uneven == (verdict != "ok")

@@ -16,30 +16,22 @@ from test_phases_loop import prepare, run_phases  # noqa: F401
 
 from quorum_md import Diagram, QuorumError
 from quorum_md import phases as workflow
-from quorum_md._from_dft.result.free_energies import read_widened_fractions
-from quorum_md._io.files import read_json, write_json
-from quorum_md._material.stability import (
-    BOILS,
-    DOES_NOT_FLOW,
-    MELTS,
-    ORDERS,
-    SEPARATES,
-    SHEARS,
-    Watch,
-)
-from quorum_md.diagram._boundaries.continuation import continue_phase
-from quorum_md.diagram._combination import LinearCombination
-from quorum_md.diagram._domain import HELD, NEAR, OUTSIDE, SampledRange
-from quorum_md.diagram._surface import make_states
+from quorum_md.base.files import read_json, write_json
+from quorum_md.diagram.boundaries.continuation import continue_phase
+from quorum_md.diagram.combination import LinearCombination
+from quorum_md.diagram.domain import HELD, NEAR, OUTSIDE, SampledRange
+from quorum_md.diagram.surface import make_states
+from quorum_md.lammps.stability import BOILS, DOES_NOT_FLOW, MELTS, ORDERS, SEPARATES, SHEARS, Watch
+from quorum_md.learning.diagrams.free_energies import read_widened_fractions
 from quorum_md.phases import analyse
-from quorum_md.phases._fit.phase_runs import PhaseRuns
-from quorum_md.phases._planning import ranges as _advice
-from quorum_md.phases._planning import rules
-from quorum_md.phases._planning.widening import _step_outwards
-from quorum_md.phases._sampling.chemistry.swaps import NO_SWAPS
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system import system as _system
-from quorum_md.verification import _correction, _phase_cells, verify_transitions
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.phases.planning import ranges as _advice
+from quorum_md.phases.planning import rules
+from quorum_md.phases.planning.widening import step_outwards
+from quorum_md.phases.sampling.chemistry.swaps import NO_SWAPS
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system import system as _system
+from quorum_md.verification import correction, phase_cells, verify_transitions
 
 PURE = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
 MELT = 'melt = { melt = "CuAg", fractions = [0, 1] }\n'
@@ -304,7 +296,7 @@ def test_a_solution_that_orders_is_widened_only_into_a_compound_that_disorders(
     solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.35] }\n'
     system = read_system(write(tmp_path, solution + B2, "temperatures_K = [800, 900]"))
     runs = SimpleNamespace(phase=system.phases[0], restrained_states=restrained, system=system)
-    assert _step_outwards(runs, 1, compounds, {}) == expected
+    assert step_outwards(runs, 1, compounds, {}) == expected
 
 
 @pytest.mark.parametrize(
@@ -564,8 +556,8 @@ def test_a_crystal_melts_in_part_on_cooling(run):
 @pytest.mark.slow
 @pytest.mark.parametrize("end_K", [1050, 900], ids=["for both", "only for DFT"])
 def test_a_corrected_diagram_extrapolates_too(run, monkeypatch, tmp_path, end_K):
-    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)
     monkeypatch.chdir(tmp_path)
     melt = replace(
         molten(0.06, 1350, 1280), change=lambda T, P, x: DOES_NOT_FLOW if T < end_K else ""

@@ -10,13 +10,13 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 from made_up_phases import write
 
-from quorum_md._material.stability import BOILS, FREEZES, Watch
-from quorum_md._material.symmetry import freedom_of
 from quorum_md.errors import QuorumError
-from quorum_md.phases._blocks.reference import SIZE_ERROR_KT, of_springs_eV
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State, temperatures
+from quorum_md.lammps.stability import BOILS, FREEZES, Watch
+from quorum_md.phases.blocks.reference import SIZE_ERROR_KT, of_springs_eV
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State, temperatures
+from quorum_md.structures.symmetry import freedom_of
 
 RANGE = "temperatures_K = [1000, 1400]"
 FCC = 'fcc = { structure = "fcc", formula = "Cu" }'

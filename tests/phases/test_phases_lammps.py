@@ -17,19 +17,18 @@ from mpi4py import MPI
 from test_phonons import BCC, STIFFNESS, integrate_modes_kT, make_matrices
 
 import hangs
-from quorum_md._material import stability
-from quorum_md._material.potential import ForceField
-from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
-from quorum_md._material.symmetry import is_disordered
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.lammps import plugin
+from quorum_md.lammps import plugin, stability
+from quorum_md.lammps.potential import ForceField
+from quorum_md.lammps.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._output.report import shortfalls
-from quorum_md.phases._sampling import anchor_run as _anchor_run
-from quorum_md.phases._sampling.state_dynamics import StateDynamics
-from quorum_md.phases._search.search import read_system
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.output.report import shortfalls
+from quorum_md.phases.sampling import anchor_run as _anchor_run
+from quorum_md.phases.sampling.state_dynamics import StateDynamics
+from quorum_md.phases.search.search import read_system
+from quorum_md.structures.symmetry import is_disordered
 from quorum_md.units import BOLTZMANN_EV_K as K
 
 BIN = Path(sys.executable).parent
@@ -284,7 +283,7 @@ def test_coulomb_forces_without_charges_are_refused(tmp_path, capsys):
 
 def test_a_crash_in_a_library_becomes_a_message():
     program = (
-        "import ctypes; from quorum_md._processes.crashes import crash_as_error as guard\n"
+        "import ctypes; from quorum_md.base.crashes import crash_as_error as guard\n"
         "with guard(ValueError('first')): pass\n"
         "with guard(ValueError('second')): ctypes.CDLL(None).strlen(None)"
     )
@@ -339,7 +338,7 @@ def test_swaps_under_a_hybrid_style_have_the_energy_of_one_style(tmp_path):
 @pytest.mark.parametrize("stuck_looks", [1, 2])
 def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_looks):
     """A pair that is close in the last two looks of a period has stuck; in the last alone, not."""
-    switch = _anchor_run._switch
+    switch = _anchor_run.switch
 
     def with_a_close_pair(box, frame, leg_steps, *others):
         look, end = box.look, _anchor_run.SETTLING_STEPS + 2 * leg_steps
@@ -355,7 +354,7 @@ def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_l
 
     monkeypatch.setattr(ForceField, "has_model", True)
     monkeypatch.setattr(Store, "needs_pair_trial", lambda *_: False)
-    monkeypatch.setattr(_anchor_run, "_switch", with_a_close_pair)
+    monkeypatch.setattr(_anchor_run, "switch", with_a_close_pair)
     state, melt = "temperatures_K = [112, 128]\nvolume_A3 = 48", 'melt = { melt = "Ar" }'
     run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)
     found = analyse(path).free_energy("melt", 120)

@@ -13,10 +13,10 @@ from ase.build import bulk
 from mpi4py import MPI
 from scipy.integrate import trapezoid
 
-from quorum_md._material.stability import FREEZES
 from quorum_md.lammps import plugin
+from quorum_md.lammps.stability import FREEZES
 from quorum_md.phases import analyse, run
-from quorum_md.phases._sampling import state_run as _state_run
+from quorum_md.phases.sampling import state_run as _state_run
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA
 
 pytestmark = pytest.mark.slow
@@ -120,7 +120,7 @@ def test_a_salt_that_refreezes_in_the_box_of_its_crystal_gets_a_looser_one(tmp_p
         'crystal = { structure = "rocksalt", formula = "NaCl" }\nmelt = { melt = "NaCl" }',
     ]
     (tmp_path / "phases.toml").write_text("\n".join(lines))
-    attempt, scales = _state_run._attempt, []
+    attempt, scales = _state_run.attempt, []
 
     def frozen_unless_loose(context, state, number, n_steps, start, scale=1.0, **options):
         if context.store.phase.is_melt and start is None:
@@ -129,9 +129,9 @@ def test_a_salt_that_refreezes_in_the_box_of_its_crystal_gets_a_looser_one(tmp_p
                 return {"change": FREEZES, "steps": 0, "outside": ""}
         return attempt(context, state, number, n_steps, start, scale, **options)
 
-    monkeypatch.setattr(_state_run, "_attempt", frozen_unless_loose)
+    monkeypatch.setattr(_state_run, "attempt", frozen_unless_loose)
     (found,) = diagram_of(str(tmp_path / "phases.toml")).transitions
-    assert scales == [1.0, _state_run._LOOSER]
+    assert scales == [1.0, _state_run.LOOSER]
     assert abs(found.mean - 1081) < 3 * np.hypot(found.sampling_error, 10) < 90
 
 
@@ -140,9 +140,9 @@ def test_a_melt_that_extrapolates_starts_again_in_a_looser_box(change, outside, 
     """Heated in the box of its crystal, a committee of NaCl forms Cl₂, which outlasts the run."""
     blocks = {
         1.0: {"change": "", "outside": "too near", "steps": 1},
-        _state_run._LOOSER: {"change": change, "outside": "", "steps": 2},
+        _state_run.LOOSER: {"change": change, "outside": "", "steps": 2},
     }
-    monkeypatch.setattr(_state_run, "_attempt", lambda *given, **_: blocks[(*given, 1.0)[5]])
+    monkeypatch.setattr(_state_run, "attempt", lambda *given, **_: blocks[(*given, 1.0)[5]])
     phase = SimpleNamespace(is_melt=True, is_ordered=False, freedom="volume", molecule=None)
     context = SimpleNamespace(store=SimpleNamespace(phase=phase))
     block = _state_run.run_state(context, None, 0, 1, None)

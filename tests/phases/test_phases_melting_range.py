@@ -8,14 +8,14 @@ from scipy.optimize import brentq, fsolve
 from scipy.special import softmax, xlogy
 from test_phases_alloys import ORDERED, alloy, write
 
-from quorum_md._material.stability import ORDERS
-from quorum_md.diagram._output.figure import make_figure
+from quorum_md.diagram.output.figure import make_figure
+from quorum_md.lammps.stability import ORDERS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution import runner as _runner
-from quorum_md.phases._fit.melting_range import Partition
-from quorum_md.phases._output.report import lines, numbers, shortfalls
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.phases.execution import runner as _runner
+from quorum_md.phases.fit.melting_range import Partition
+from quorum_md.phases.output.report import lines, numbers, shortfalls
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
 
 ELEMENTS, SHARES = ["Al", "Co", "Cr", "Ni"], np.array([1, 3, 2, 4]) / 10
 PHASES = (

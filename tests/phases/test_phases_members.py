@@ -15,16 +15,16 @@ from test_phases_centring import change_gaps
 from test_phases_estimates import FCC, MELT, RANGE, TWO
 
 from quorum_md import Diagram
-from quorum_md._material.potential import PotentialTable
-from quorum_md._material.stability import FREEZES
-from quorum_md.averages._linear_members import marked
-from quorum_md.diagram._distances import MemberDistances
-from quorum_md.diagram._domain import Domain
-from quorum_md.diagram._equilibria import Equilibria
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.members import advise_on_far_members
-from quorum_md.phases._output.report import numbers
-from quorum_md.phases._planning import rules
+from quorum_md.averages.members import marked
+from quorum_md.diagram.distances import MemberDistances
+from quorum_md.diagram.domain import Domain
+from quorum_md.diagram.equilibria import Equilibria
+from quorum_md.lammps.potential import PotentialTable
+from quorum_md.lammps.stability import FREEZES
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.members import advise_on_far_members
+from quorum_md.phases.output.report import numbers
+from quorum_md.phases.planning import rules
 from quorum_md.units import KJ_MOL_EV
 
 OFFSETS_EV = np.array([-0.006, 0.0, 0.006])

@@ -14,14 +14,14 @@ from scipy.optimize import minimize
 from scipy.spatial.transform import Rotation
 from scipy.special import logsumexp
 
-from quorum_md._material.stability import DOES_NOT_FLOW
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.stability import DOES_NOT_FLOW
 from quorum_md.phases import analyse, run
-from quorum_md.phases._sampling.molecular.reference import Reference, Repulsion, of_one_molecule_eV
-from quorum_md.phases._sampling.molecular.watch import watch_of
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.molecules import Molecule
+from quorum_md.phases.sampling.molecular.reference import Reference, Repulsion, of_one_molecule_eV
+from quorum_md.phases.sampling.molecular.watch import watch_of
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.molecules import Molecule
 from quorum_md.structures import ice
 from quorum_md.units import BOLTZMANN_EV_K as K
 

@@ -22,24 +22,24 @@ from test_phases_dft import dft, drawn_sample, ignore_deficits
 from test_phases_swaps import LAYERS, SECOND_EV, ising, slope_scores
 
 from quorum_md import Diagram, QuorumError
-from quorum_md._messages.reasons import kind_of
-from quorum_md.diagram._boundaries.continuation import continue_phase
-from quorum_md.diagram._boundaries.hull import Hulls
-from quorum_md.diagram._surface import make_states
+from quorum_md.base.reasons import kind_of
+from quorum_md.diagram.boundaries.continuation import continue_phase
+from quorum_md.diagram.boundaries.hull import Hulls
+from quorum_md.diagram.surface import make_states
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.measurements import error_of, measure_slope
-from quorum_md.phases._fit.phase_runs import PhaseRuns
-from quorum_md.phases._fit.solutes import _along_axis, _estimate_energy_eV
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.chemistry.antisites import Occupancies
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT, NO_SWAPS
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_state, run_with_solute
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
-from quorum_md.verification import _correction, _phase_cells, verify_transitions
-from quorum_md.verification._phase_cells import Place, SmallCells, small_starts
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.measurements import error_of, measure_slope
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.phases.fit.solutes import along_axis, estimate_energy_eV
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.chemistry.antisites import Occupancies
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT, NO_SWAPS
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_state, run_with_solute
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
+from quorum_md.verification import correction, phase_cells, verify_transitions
+from quorum_md.verification.phase_cells import Place, SmallCells, small_starts
 
 RANGE = "temperatures_K = [560, 740]"
 PURE = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
@@ -149,8 +149,8 @@ def test_a_compound_whose_swaps_are_never_accepted_has_no_sound_tie_lines(tmp_pa
 
 @pytest.mark.slow
 def test_dft_with_other_antisites_moves_the_range(tmp_path, monkeypatch):
-    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)
     monkeypatch.chdir(tmp_path)
     make_diagram(tmp_path, monkeypatch, more="[run]\natoms = 2000\ntimestep_factor = 0.1", use=use)
     models = {"Cu": regular(0.0), "Ag": regular(0.0), "B2": COMPOUND.with_antisites()}
@@ -283,10 +283,10 @@ def test_a_line_measures_the_energy_of_its_antisites(tmp_path, monkeypatch, has_
             context, state, 0, 1000 if has_swaps else 20, {}, f"solute-{element}"
         )
         exact_eV = 1.6 * BOND_EV + 2 * SECOND_EV * (1 if element == "Ag" else -1)
-        found_eV = _estimate_energy_eV(runs, state, block, reach)
+        found_eV = estimate_energy_eV(runs, state, block, reach)
         assert 0 < (exact_eV - found_eV) / (K * 220) < 2
-        block = _along_axis(block, mirrored.phase)
-        assert _estimate_energy_eV(mirrored, state, block, -reach) == pytest.approx(found_eV)
+        block = along_axis(block, mirrored.phase)
+        assert estimate_energy_eV(mirrored, state, block, -reach) == pytest.approx(found_eV)
 
 
 @pytest.mark.slow

@@ -12,17 +12,17 @@ from made_up_phases import rms
 from mpi4py import MPI
 from test_phases_lammps import ARGON, EPSILON_K, FCC, SIGMA_A, diagram_of, wavelength_A, write
 
-from quorum_md._material.box import Frame
-from quorum_md._material.stability import MELTS, PhaseChanged
 from quorum_md.errors import QuorumError, QuorumWarning
+from quorum_md.lammps.box import Frame
+from quorum_md.lammps.stability import MELTS, PhaseChanged
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import PAIR_TRIAL, Store
-from quorum_md.phases._fit.carry import carry_free_energies
-from quorum_md.phases._fit.fluctuations import compute_composition_term_kT
-from quorum_md.phases._fit.measurements import anchor_of
-from quorum_md.phases._fit.phase_runs import PhaseRuns
-from quorum_md.phases._sampling.pairs import cycle, trial
-from quorum_md.phases._sampling.pairs.fit import (
+from quorum_md.phases.blocks.store import PAIR_TRIAL, Store
+from quorum_md.phases.fit.carry import carry_free_energies
+from quorum_md.phases.fit.fluctuations import compute_composition_term_kT
+from quorum_md.phases.fit.measurements import anchor_of
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.phases.sampling.pairs import cycle, trial
+from quorum_md.phases.sampling.pairs.fit import (
     PairTables,
     compute_width_A,
     find_pairs,
@@ -30,8 +30,8 @@ from quorum_md.phases._sampling.pairs.fit import (
     make_fine_grid_A,
     tabulate,
 )
-from quorum_md.phases._sampling.pairs.kernel import PairDynamics
-from quorum_md.phases._sampling.start import _separate_like_ions
+from quorum_md.phases.sampling.pairs.kernel import PairDynamics
+from quorum_md.phases.sampling.start import separate_like_ions
 from quorum_md.units import BOLTZMANN_EV_K as K
 
 CUTOFF_A = 4.4
@@ -193,9 +193,9 @@ def test_a_molten_salt_has_one_free_energy_in_boxes_of_two_sizes(tmp_path, monke
 
 def test_a_salt_without_a_crystal_begins_with_unlike_neighbours():
     atoms = bulk("NaCl", "cesiumchloride", a=4.0) * 5
-    assert (_separate_like_ions(atoms) == np.arange(250)).all()
+    assert (separate_like_ions(atoms) == np.arange(250)).all()
     atoms.numbers = np.random.default_rng(0).permutation(atoms.numbers)
-    first, second = atoms.numbers[_separate_like_ions(atoms)][[*neighbor_list("ij", atoms, 3.6)],]
+    first, second = atoms.numbers[separate_like_ions(atoms)][[*neighbor_list("ij", atoms, 3.6)],]
     assert np.mean(first == second) < 0.35
 
 
@@ -258,14 +258,14 @@ def test_more_cycles_do_not_average_a_slow_structure_away(argon):
 
 
 def test_cycles_go_the_whole_way_if_the_pair_potential_fails(tmp_path, monkeypatch, argon):
-    run_stages = cycle._run_stages
+    run_stages = cycle.run_stages
 
     def melt_after_the_first(context, switches, start, number, leg_steps):
         if number:
             raise PhaseChanged(MELTS)
         return run_stages(context, switches, start, number, leg_steps)
 
-    monkeypatch.setattr(cycle, "_run_stages", melt_after_the_first)
+    monkeypatch.setattr(cycle, "run_stages", melt_after_the_first)
     assert_same_by_direct_route(
         diagram_of(tmp_path, ARGON, "temperatures_K = 40", FCC, SMALL), argon
     )

@@ -14,14 +14,14 @@ from scipy.special import logit, xlogy
 from test_phases_swaps import slope_scores
 
 from quorum_md import Diagram, QuorumError
-from quorum_md.diagram._combination import LinearCombination
-from quorum_md.diagram._surface import make_states
+from quorum_md.diagram.combination import LinearCombination
+from quorum_md.diagram.surface import make_states
 from quorum_md.lammps.plugin import build
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution.preparation import describe_input
-from quorum_md.phases._search.search import read_system
-from quorum_md.verification._cells import shuffled
-from quorum_md.verification._phase_cells import filled, small_starts
+from quorum_md.phases.execution.preparation import describe_input
+from quorum_md.phases.search.search import read_system
+from quorum_md.verification.cells import shuffled
+from quorum_md.verification.phase_cells import filled, small_starts
 
 SALT = 'salt = { structure = "rocksalt", formula = "(NaK)Cl", fractions = [0, 1] }\n'
 MELT = 'melt = { melt = "(NaK)Cl", fractions = [0, 1] }\n'

@@ -23,15 +23,15 @@ from test_phases_lammps import FCC
 from test_phases_lammps import write as write_for_lammps
 
 import hangs
-from quorum_md._material.stability import MELTS
 from quorum_md.cli import main
-from quorum_md.diagram._nuclei import NUCLEI
-from quorum_md.diagram._surface import Stencil, make_states
+from quorum_md.diagram.nuclei import NUCLEI
+from quorum_md.diagram.surface import Stencil, make_states
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.stability import MELTS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._output.additions import nuclei_numbers
-from quorum_md.phases._output.report import lines, shortfalls, status
-from quorum_md.phases._planning import job_kinds
+from quorum_md.phases.output.additions import nuclei_numbers
+from quorum_md.phases.output.report import lines, shortfalls, status
+from quorum_md.phases.planning import job_kinds
 
 COPPER = 'fcc = { structure = "fcc", formula = "Cu" }'
 TWO = COPPER + '\nmelt = { melt = "Cu" }'

@@ -8,13 +8,13 @@ import pytest
 from made_up_phases import Alone, K, Model, as_groups, diagram_of, rms, use, write
 from test_phases_binary import use_in_memory
 
-from quorum_md._material.stability import FREEZES
-from quorum_md._processes import groups
-from quorum_md._processes.groups import choose_ranks_per_job, dealt, list_layouts
+from quorum_md.base import rank_groups
+from quorum_md.base.rank_groups import choose_ranks_per_job, dealt, list_layouts
 from quorum_md.cli import main
+from quorum_md.lammps.stability import FREEZES
 from quorum_md.phases import run
-from quorum_md.phases._execution import runner, workflow
-from quorum_md.phases._sampling.checks import COLDEST_K
+from quorum_md.phases.execution import runner, workflow
+from quorum_md.phases.sampling.checks import COLDEST_K
 
 PHASES = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
 MODELS = {
@@ -102,7 +102,7 @@ def test_only_expensive_local_potentials_get_several_ranks(
     monkeypatch, tmp_path, style, keys, more, most_ranks
 ):
     use_in_memory(monkeypatch, MODELS)
-    monkeypatch.setattr(groups, "list_machines", lambda _: [range(128)])
+    monkeypatch.setattr(rank_groups, "list_machines", lambda _: [range(128)])
     sizes = []
 
     def run_round(flow, hands):
@@ -110,7 +110,7 @@ def test_only_expensive_local_potentials_get_several_ranks(
         assert len(hands) == len(flow.layouts[flow.ranks_per_job])
         return all(flow._run_job(job) for hand in hands for job in hand)
 
-    monkeypatch.setattr(workflow._Workflow, "_run_round", run_round)
+    monkeypatch.setattr(workflow.Workflow, "_run_round", run_round)
     assert run(write_for_style(tmp_path, style, keys, more), Alone()) == 0
     assert max(sizes) == most_ranks
 

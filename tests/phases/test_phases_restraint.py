@@ -10,15 +10,15 @@ from mpi4py import MPI
 from test_phases_binary import regular
 from test_phases_swaps import CHAINS, ISING, ORDERING_EV, SECOND_EV, chain_eV, ising
 
-from quorum_md._material import stability
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.measurements import error_of, state_means
-from quorum_md.phases._sampling import restraint
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.lammps import stability
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.measurements import error_of, state_means
+from quorum_md.phases.sampling import restraint
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 
 COMPOUND = 'B2 = { structure = "cesiumchloride", formula = "CuAg" }'
 STATE = State(400.0, 0.0, 0.45)

@@ -15,19 +15,19 @@ from scipy.optimize import brentq
 from scipy.signal import lfilter
 from scipy.special import xlogy
 
-from quorum_md._material.stability import Watch
-from quorum_md.diagram._combination import LinearCombination
-from quorum_md.diagram._surface import Stencil, make_states
+from quorum_md.diagram.combination import LinearCombination
+from quorum_md.diagram.surface import Stencil, make_states
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.stability import Watch
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.measurements import _of_swaps, error_of, state_means
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.measurements import error_of, of_swaps, state_means
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 from quorum_md.verification import verify_transitions
 
 CHAINS, LAYERS = (4.0, 2.4), (2.5, 5.0)  # a and c in Å
@@ -137,7 +137,7 @@ def test_errors_of_rare_swaps_and_of_an_ordering_solution_are_right(n_trials, ex
         rows.append(counts / n)
     scores = []
     for fractions in np.transpose(rows[-100:]):
-        slope, x = _of_swaps(State(1 / K, 0.0, 0.5), fractions, mu_kT, n), fractions.mean()
+        slope, x = of_swaps(State(1 / K, 0.0, 0.5), fractions, mu_kT, n), fractions.mean()
         exact = np.log(x / (1 - x)) + excess_kT * (1 - 2 * x)
         scores.append((slope.value_eV - exact) / error_of(slope, [slope]))
     assert 0.65 < rms(scores) < 1.2
@@ -150,7 +150,7 @@ def test_error_of_a_stiff_solution_whose_swaps_have_a_slow_part():
     for fast, slow in generator.normal(size=(60, 2, 1000)):
         noise = fast + lfilter([0.19**0.5], [1, -0.9], slow)
         fractions = 0.5 + noise / np.sqrt(2 * n * (100 + 2 * KAPPA_KT))
-        slope = _of_swaps(State(1 / K, 0.0, 0.5), fractions, 0.0, n)
+        slope = of_swaps(State(1 / K, 0.0, 0.5), fractions, 0.0, n)
         scores.append((slope.value_eV - 100 * (fractions.mean() - 0.5)) / error_of(slope, [slope]))
     assert 0.75 < rms(scores) < 1.25
 

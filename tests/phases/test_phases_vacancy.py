@@ -11,15 +11,15 @@ from harmonic_crystal import SCRIPT, vacancy_eV
 from made_up_phases import K, Model, correlated, diagram_of, replace_start, rms, use, write
 from test_phases_lammps import diagram_of as diagram_of_lammps
 
-from quorum_md._material.stability import LEAVES_SITES, MELTS
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.plugin import build
+from quorum_md.lammps.stability import LEAVES_SITES, MELTS
 from quorum_md.phases import analyse
-from quorum_md.phases._output.report import shortfalls, status
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling.vacancy_run import COUPLINGS
-from quorum_md.phases._search.search import read_system
+from quorum_md.phases.output.report import shortfalls, status
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling.vacancy_run import COUPLINGS
+from quorum_md.phases.search.search import read_system
 
 COPPER = 'fcc = { structure = "fcc", formula = "Cu", vacancy = true }'
 ARGON = COPPER.replace("Cu", "Ar")
@@ -174,7 +174,7 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
     state, more = "temperatures_K = 1350", "[goal]\nvacancy_meV = 15\n[run]\natoms = 108"
     held = diagram_of_lammps(tmp_path / "walls", script, state, COPPER, more)
     assert held.vacancy("fcc", 1350).verdict == "ok"
-    monkeypatch.setattr("quorum_md.phases._sampling.vacancy_run._WALL", 0.0)
+    monkeypatch.setattr("quorum_md.phases.sampling.vacancy_run._WALL", 0.0)
     free = diagram_of_lammps(tmp_path / "none", script, state, COPPER, more)
     assert "leave their sites" in shortfalls(free._fitted)[0]
 

@@ -11,8 +11,8 @@ from scipy.special import logit, xlogy
 from test_phases_binary import molten, regular
 from test_phases_ordered import MELT, PURE, measure_antisites
 
-from quorum_md._material.stability import DOES_NOT_FLOW
-from quorum_md.diagram._antisites import Antisites
+from quorum_md.diagram.antisites import Antisites
+from quorum_md.lammps.stability import DOES_NOT_FLOW
 
 ANTISITE_EV = 1.3  # of either kind; a pair costs 80 kT at 377 K
 COMPOUND = Ordered(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.4)

@@ -8,14 +8,14 @@ import pytest
 from ase.build import bulk
 from scipy.special import erfc
 
-from quorum_md._material.box import Frame
+from quorum_md.lammps.box import Frame
 from quorum_md.neighbours import NeighborList
-from quorum_md.phases._blocks.reference import SIZE_ERROR_KT, of_springs_eV
-from quorum_md.phases._blocks.store import pack_frames
-from quorum_md.phases._fit import phonons
-from quorum_md.phases._fit.phonons import UNKNOWN_TERM, compute_phonon_term, measure_phonon_term
-from quorum_md.phases._system.grid import State
-from quorum_md.phases._system.phase import Phase
+from quorum_md.phases.blocks.reference import SIZE_ERROR_KT, of_springs_eV
+from quorum_md.phases.blocks.store import pack_frames
+from quorum_md.phases.fit import phonons
+from quorum_md.phases.fit.phonons import UNKNOWN_TERM, compute_phonon_term, measure_phonon_term
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.phase import Phase
 from quorum_md.units import thermal_energy_eV
 
 STIFFNESS = 400.0  # in kT/Å², for bonds of about 1 Å

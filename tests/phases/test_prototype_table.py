@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 from ase.data import atomic_numbers, covalent_radii
 
-from quorum_md._material.symmetry import symmetry_of
 from quorum_md.neighbours import NeighborList
-from quorum_md.phases._search import library
+from quorum_md.phases.search import library
+from quorum_md.structures.symmetry import symmetry_of
 
-LINES = library._TABLE.read_text(encoding="utf-8").splitlines()
+LINES = library.TABLE.read_text(encoding="utf-8").splitlines()
 ROWS = [x.split() for x in LINES if not x.startswith("#")]
 # ASE's radii of these are from complexes, and too large for their metals.
 METALLIC_A = {"Li": 1.23, "Ti": 1.47, "V": 1.31, "Mn": 1.27, "Zr": 1.60, "W": 1.37, "U": 1.54}
@@ -35,7 +35,7 @@ SILICA = 2.2, {"Si": "O4", "O": "Si2"}
 @cache
 def build_compound(number):
     *elements, volume_A3 = ROWS[number][1].split(",")
-    atoms = library._read_table()[number][0].built(elements)
+    atoms = library.read_table()[number][0].built(elements)
     factor = np.cbrt(float(volume_A3) * len(atoms) / atoms.get_volume())
     atoms.set_cell(factor * atoms.cell, scale_atoms=True)
     return atoms

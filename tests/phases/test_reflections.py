@@ -8,15 +8,15 @@ import pytest
 from mpi4py import MPI
 from test_local_swaps import IONS
 
-from quorum_md._material.stability import LOSES_PEAKS, MELTS
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.reflections import Reflections
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
-from quorum_md.phases._system.prototypes import PROTOTYPES
+from quorum_md.lammps.stability import LOSES_PEAKS, MELTS
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.reflections import Reflections
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.prototypes import PROTOTYPES
 
 FLUORIDE = """set type 1 charge 2.0
 set type 2 charge -1.0

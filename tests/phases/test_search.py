@@ -17,18 +17,18 @@ from ase.io import read
 from dft_tools import change
 from made_up_phases import write
 
-from quorum_md._active_learning.reference import make_reference
-from quorum_md._dft import jobs
-from quorum_md._dft.labeller import NeedsPerson
-from quorum_md._from_dft.crystals.moments import read_file_moments
-from quorum_md._from_dft.input import read_diagram, system_for, with_phases
-from quorum_md._io.files import read_json, write_json
-from quorum_md._material.cells import nearest_distance
+from quorum_md.base.files import read_json, write_json
 from quorum_md.errors import QuorumError
-from quorum_md.phases._search import by_reference, search
-from quorum_md.phases._system import prototypes
-from quorum_md.phases._system.input import read_phases
-from quorum_md.phases._system.observed import is_observed
+from quorum_md.lammps.cells import nearest_distance
+from quorum_md.learning.common.tables import make_reference
+from quorum_md.learning.diagrams.crystals import read_file_moments
+from quorum_md.learning.diagrams.input import read_diagram, system_for, with_phases
+from quorum_md.models.dft import jobs
+from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.phases.search import by_reference, search
+from quorum_md.phases.system import prototypes
+from quorum_md.phases.system.input import read_phases
+from quorum_md.phases.system.observed import is_observed
 
 LABEL = Path(__file__).parents[2] / "inputs" / "runs" / "dft" / "label.py"
 BY_NAME = {prototype.name: prototype for prototype in prototypes.PROTOTYPES}
@@ -66,7 +66,7 @@ def cluster(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(prototypes, "PROTOTYPES", [BY_NAME[x] for x in ("fcc", "bcc", "sc")])
     monkeypatch.setattr(jobs.Job, "_run_command", lambda job, _: made.run_job(job))
-    monkeypatch.setattr("quorum_md._dft.batch.side_by_side", made.run_batch)
+    monkeypatch.setattr("quorum_md.models.dft.labeller.side_by_side", made.run_batch)
     monkeypatch.setattr(sys, "argv", ["label.py", jobs.INPUT, jobs.UNFINISHED])
     monkeypatch.setitem(sys.modules, "dft", SimpleNamespace(calculator=lambda _: EMT()))
     Path("label.py").write_bytes(LABEL.read_bytes())
@@ -130,7 +130,7 @@ def test_a_crystal_that_is_stable_only_between_two_pressures_is_found():
         [SimpleNamespace(fraction=0, enthalpy_eV=energy + slope * P, P=P) for P in (0, 4, 8)]
         for energy, slope in lines
     ]
-    nearest, above_eV = zip(*search._find_nearest_to_hull(series), strict=True)
+    nearest, above_eV = zip(*search.find_nearest_to_hull(series), strict=True)
     assert above_eV == pytest.approx([0, 0, 0, 0.05]) and [x.P for x in nearest] == [0, 4, 4, 4]
 
 

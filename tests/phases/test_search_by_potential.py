@@ -16,9 +16,11 @@ from quorum_md import phase_diagram
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
-from quorum_md.phases._inner import describe_input, find_phases, read_finished_search, read_phases
-from quorum_md.phases._search import by_potential
-from quorum_md.phases._search.unfinished import UnfinishedSearch
+from quorum_md.phases.execution.preparation import describe_input, find_phases
+from quorum_md.phases.search import by_potential
+from quorum_md.phases.search.search import read_finished_search
+from quorum_md.phases.search.unfinished import UnfinishedSearch
+from quorum_md.phases.system.input import read_phases
 
 SCRIPT = "pair_style lj/cut 20\npair_coeff 1 1 0.01 3.4\npair_modify shift yes\n"
 SUMS = {"fcc": (14.45392, 12.13188), "bcc": (12.25367, 9.11418), "sc": (8.40192, 6.20215)}
@@ -105,8 +107,8 @@ def run_on_two_ranks(*words):
 def test_the_time_limit_ends_a_search_but_no_check(options, code, n_tables):
     change("in.lj", "20", "7.5")
     change("phases.toml", "[search]", '[output]\ntime_limit = "00:00:01"\n[search]')
-    late = "from quorum_md import cli; from quorum_md.cli import _phases; "
-    late += "_phases.find_first_start = lambda: -9.0; raise SystemExit(cli.main())"
+    late = "from quorum_md import cli; from quorum_md.cli import phases; "
+    late += "phases.find_first_start = lambda: -9.0; raise SystemExit(cli.main())"
     done = run_on_two_ranks(sys.executable, "-c", late, "phases", "phases.toml", *options)
     assert done.returncode == code, done.stderr
     assert done.stdout.count("as it occurs in nature") == n_tables
@@ -116,7 +118,7 @@ def test_two_ranks_find_the_crystals_of_one():
     change("in.lj", "20", "7.5")
     alone = search()
     shutil.rmtree("phases")
-    module = "quorum_md._from_potential._alone"
+    module = "quorum_md.learning.surrogate.alone"
     done = run_on_two_ranks(sys.executable, "-m", module, "phases.toml", "search")
     assert done.returncode == 0 and done.stdout.count("as it occurs in nature") == 1, done.stderr
     assert {x.name: x for x in read_finished_search("phases.toml").relaxed} == alone
@@ -126,7 +128,7 @@ def test_a_stopped_search_keeps_its_crystals(monkeypatch):
     change("in.lj", "20", "7.5")
     whole = search()
     shutil.rmtree("phases")
-    names, descend = [], by_potential._descend
+    names, descend = [], by_potential.descend
 
     def descend_and_signal(box, relaxation):
         names.append(relaxation.candidate.name)
@@ -134,7 +136,7 @@ def test_a_stopped_search_keeps_its_crystals(monkeypatch):
             signal.raise_signal(signal.SIGUSR1)
         return descend(box, relaxation)
 
-    monkeypatch.setattr(by_potential, "_descend", descend_and_signal)
+    monkeypatch.setattr(by_potential, "descend", descend_and_signal)
     assert run("phases.toml", MPI.COMM_SELF) == 3
     with open("phases/search/unfinished/0.jsonl", "a") as stream:
         stream.write('\n{"format": "quorum-md unfini')  # as after a kill

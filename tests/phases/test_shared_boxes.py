@@ -13,14 +13,14 @@ from test_phases_lammps import ARGON, FCC, write
 import forked
 from quorum_md.cli import main
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution.workflow import _Workflow
+from quorum_md.phases.execution.workflow import Workflow
 from small_snap import SMALL_SNAP, write_small_snap
 
 MELT = 'melt = { melt = "Ar" }'
 NOTING_SIZES = """
 from pathlib import Path
 from quorum_md import cli
-from quorum_md.phases._sampling.box import Box
+from quorum_md.phases.sampling.box import Box
 
 fill = Box._fill
 Box._fill = lambda box: (Path(f"size-{box.comm.size}").touch(), fill(box))
@@ -30,11 +30,12 @@ LONE_ERROR = """
 from pathlib import Path
 import numpy as np
 from mpi4py import MPI
-from quorum_md._material.box import Frame
-from quorum_md._processes.crashes import crash_as_error
+from quorum_md.lammps.box import Frame
+from quorum_md.base.crashes import crash_as_error
 from quorum_md.errors import QuorumError
-from quorum_md.phases._inner import prepare_search, read_phases
-from quorum_md.phases._sampling import box
+from quorum_md.phases.search.by_potential import prepare_search
+from quorum_md.phases.system.input import read_phases
+from quorum_md.phases.sampling import box
 
 box._LONE_ERROR_S = 0.5
 context = prepare_search(read_phases("phases.toml"), MPI.COMM_WORLD)
@@ -63,7 +64,7 @@ def read_blocks(folder):
 def test_the_order_in_which_jobs_end_changes_no_block(monkeypatch, tmp_path):
     """A branch of a state began with its sibling's block, if that had ended."""
     found = []
-    run_round = _Workflow._run_round
+    run_round = Workflow._run_round
     for order in 1, -1:
 
         def run_until_branches(workflow, hands, order=order):
@@ -72,7 +73,7 @@ def test_the_order_in_which_jobs_end_changes_no_block(monkeypatch, tmp_path):
 
         with monkeypatch.context() as own:
             made_up_phases.as_groups(own, 16)
-            own.setattr(_Workflow, "_run_round", run_until_branches)
+            own.setattr(Workflow, "_run_round", run_until_branches)
             state = "temperatures_K = [90, 130]\npressure_GPa = 0.1"
             more = "[goal]\nerror_meV = 0.03\n[run]\natoms = 108"
             assert run(write(tmp_path / str(order), ARGON, state, MELT, more), MPI.COMM_SELF) == 3

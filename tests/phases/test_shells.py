@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from scipy.integrate import trapezoid
 
-from quorum_md._material.box import Frame
-from quorum_md.phases._blocks.reference import FLUID_STRENGTH, fluid_sigma_A
-from quorum_md.phases._fit import shells
-from quorum_md.phases._sampling.pairs.fit import PairTables, make_fine_grid_A, tabulate
-from quorum_md.phases._sampling.pairs.kernel import PairDynamics
+from quorum_md.lammps.box import Frame
+from quorum_md.phases.blocks.reference import FLUID_STRENGTH, fluid_sigma_A
+from quorum_md.phases.fit import shells
+from quorum_md.phases.sampling.pairs.fit import PairTables, make_fine_grid_A, tabulate
+from quorum_md.phases.sampling.pairs.kernel import PairDynamics
 
 
 def compute_factors(lengths):

@@ -8,13 +8,13 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 from mpi4py import MPI
 
-from quorum_md._material.box import Frame
-from quorum_md._material.stability import MELTS
+from quorum_md.lammps.box import Frame
+from quorum_md.lammps.stability import MELTS
 from quorum_md.phases import analyse, run
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._sampling import sites
-from quorum_md.phases._sampling.sites import SiteWatch, find_layers, find_new_symmetry
-from quorum_md.phases._search.search import read_system
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.sampling import sites
+from quorum_md.phases.sampling.sites import SiteWatch, find_layers, find_new_symmetry
+from quorum_md.phases.search.search import read_system
 
 GRAPHITE = crystal(
     "CC",

@@ -6,12 +6,12 @@ import numpy as np
 import pytest
 from test_local_swaps import ALLOY, FCC, IONS, SALT, make_context
 
-from quorum_md._material.spares import Spares
+from quorum_md.lammps.box import Spares
 from quorum_md.lammps.replica import Replica
-from quorum_md.phases._sampling.box import Box
-from quorum_md.phases._sampling.start import ideal_frame
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._system.grid import State
+from quorum_md.phases.sampling.box import Box
+from quorum_md.phases.sampling.start import ideal_frame
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.system.grid import State
 
 STATES = State(900.0, 0.0, 0.4), State(6000.0, 0.0, 0.0), State(700.0, 0.0, 1.0)
 PAIRS = "pair_style morse 6.0\npair_coeff * * 0.34 1.36 2.87\npair_coeff 2 2 0.35 1.36 2.86\n"

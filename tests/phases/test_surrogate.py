@@ -11,14 +11,14 @@ from mpi4py import MPI
 from test_phases_lammps import FCC, SIGMA_A, write
 
 import quorum_md
-from quorum_md._from_potential import surrogate as loop
-from quorum_md._from_potential._inner import run_with_potential
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.learning.surrogate import loop
+from quorum_md.learning.surrogate.start import run_with_potential
 from quorum_md.phases import analyse
-from quorum_md.phases._fit.link import estimate
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.surrogate_rounds import SurrogateRounds
+from quorum_md.phases.fit.link import estimate
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.surrogate_rounds import SurrogateRounds
 
 # Temperatures scale with the depth of the well, so the members melt at these factors exactly.
 # The wall is so steep that the first surrogate collapses while its melt is made.

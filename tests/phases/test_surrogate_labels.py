@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 import forked
-from quorum_md._processes.programs import environment
-from quorum_md.phases._system.choices import read_choices
+from quorum_md.base.programs import environment
+from quorum_md.phases.system.choices import read_choices
 from quorum_md.structures.read import read_frames
 
 MELTING_K = 1530
@@ -20,7 +20,7 @@ fcc = { structure = "fcc", formula = "Pt" }
 melt = { melt = "Pt" }
 """
 PROGRAM = """import sys
-from quorum_md._from_potential.surrogate import SurrogateLoop
+from quorum_md.learning.surrogate.loop import SurrogateLoop
 from quorum_md.cli import main
 
 def label_only(loop):
@@ -29,7 +29,7 @@ def label_only(loop):
 
 SurrogateLoop._step = label_only
 SurrogateLoop._begin = lambda _: None
-sys.modules["quorum_md.cli._phases"]._show = lambda _: 0
+sys.modules["quorum_md.cli.phases"]._show = lambda _: 0
 sys.exit(main(["phases", "phases.toml"]))
 """
 LABELS = "phases/surrogate/round-01/labels.extxyz"
@@ -40,7 +40,7 @@ def label(folder, n_ranks):
     """Run the command up to its fit, and return its output."""
     (folder / "in.potential").write_text("pair_style eam\npair_coeff * * Pt_u3.eam\n")
     (folder / "phases.toml").write_text(INPUT)
-    (folder / "label.py").write_text(f"import quorum_md.cli._phases\n{PROGRAM}")
+    (folder / "label.py").write_text(f"import quorum_md.cli.phases\n{PROGRAM}")
     launcher = [Path(sys.executable).with_name("mpiexec"), "-n", str(n_ranks)]
     options = {"cwd": folder, "env": environment(), "capture_output": True, "text": True}
     done = forked.run([*launcher, sys.executable, "label.py"], **options)

@@ -3,7 +3,7 @@
 import pytest
 
 from quorum_md.errors import QuorumError
-from quorum_md.phases._system.prototypes import elements_in
+from quorum_md.phases.system.prototypes import elements_in
 
 
 @pytest.mark.parametrize("text", ["Cu-Ni", "Cu–Ni", "cu — NI", "Cu−Ni"])

@@ -9,15 +9,15 @@ from mpi4py import MPI
 from morse_members import format_mean, read_counts, write_members
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
-from quorum_md.models._one_drives import evaluate_in_turn
-from quorum_md.phases._blocks.store import Store
-from quorum_md.phases._fit.link.estimate import estimate_link
-from quorum_md.phases._sampling import link_run
-from quorum_md.phases._sampling.box import JobContext
-from quorum_md.phases._sampling.potential import read_potential
-from quorum_md.phases._sampling.state_run import run_state
-from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import State
+from quorum_md.models.one_member import evaluate_in_turn
+from quorum_md.phases.blocks.store import Store
+from quorum_md.phases.fit.link.estimate import estimate_link
+from quorum_md.phases.sampling import link_run
+from quorum_md.phases.sampling.box import JobContext
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.sampling.state_run import run_state
+from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.grid import State
 
 MEAN = np.array([0.35, 1.9, 2.6, 4.8])
 # the members lie at ε = 0.44, 0.25 and 0.21, and differ in their pressures

@@ -10,16 +10,16 @@ import test_phases_lammps as real
 from made_up_phases import Alone, use, write
 from test_phases_ranks import MODELS, PHASES, RANGE
 
-from quorum_md._processes import cores, launcher
-from quorum_md._processes.programs import ProcessGroup
+from quorum_md.base import cores, launch
+from quorum_md.base.programs import ProcessGroup
 from quorum_md.cli import main
-from quorum_md.cli._phases import _signals_as_ctrl_c
+from quorum_md.cli.phases import signals_as_ctrl_c
 from quorum_md.phases import run
-from quorum_md.phases._execution import progress as _progress
-from quorum_md.phases._execution import ranks as _ranks
-from quorum_md.phases._execution import workflow as _workflow
-from quorum_md.phases._planning import job_kinds
-from quorum_md.phases._sampling.box import StoppedError
+from quorum_md.phases.execution import progress as _progress
+from quorum_md.phases.execution import ranks as _ranks
+from quorum_md.phases.execution import workflow as _workflow
+from quorum_md.phases.planning import job_kinds
+from quorum_md.phases.sampling.box import StoppedError
 
 
 def test_one_bar_foresees_the_whole_first_pass(monkeypatch, tmp_path):
@@ -27,7 +27,7 @@ def test_one_bar_foresees_the_whole_first_pass(monkeypatch, tmp_path):
     use(monkeypatch, MODELS)
     clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
     bars, totals = [], []
-    run_job = _workflow._Workflow._run_job
+    run_job = _workflow.Workflow._run_job
 
     def make_bar(_):
         bar = SimpleNamespace(n=0, mininterval=0, update=lambda _: totals.append(bar.total))
@@ -40,8 +40,8 @@ def test_one_bar_foresees_the_whole_first_pass(monkeypatch, tmp_path):
         return run_job(workflow, job)
 
     monkeypatch.setattr(_progress, "time", clock)
-    monkeypatch.setattr(_progress, "_progress_in_time", make_bar)
-    monkeypatch.setattr(_workflow._Workflow, "_run_job", run_timed)
+    monkeypatch.setattr(_progress, "progress_in_time", make_bar)
+    monkeypatch.setattr(_workflow.Workflow, "_run_job", run_timed)
     assert run(write(tmp_path, PHASES, RANGE, "[goal]\nerror_K = 60"), Alone()) == 0
     assert len(bars) == 1 and len(totals) > 15
     assert totals == pytest.approx([clock.now] * len(totals), rel=0.25)
@@ -125,8 +125,8 @@ def test_ranks_stay_on_this_machine_only_if_the_job_has_them_here(monkeypatch, v
 
 
 def test_no_more_ranks_than_are_useful(monkeypatch, tmp_path, capsys):
-    monkeypatch.setattr(launcher, "find_rank_limit", lambda: cores.Limit(128, ""))
-    monkeypatch.setattr(launcher, "_try_ranks", lambda _: "")
+    monkeypatch.setattr(launch, "find_rank_limit", lambda: cores.Limit(128, ""))
+    monkeypatch.setattr(launch, "try_ranks", lambda _: "")
     path = write(tmp_path, PHASES, RANGE, '[run]\nranks = "Auto"')
     assert 8 < _ranks.choose_ranks(path, None, print) < 32
     assert _ranks.choose_ranks(path, 3, print) == 3
@@ -144,7 +144,7 @@ def test_a_signal_during_the_start_of_a_program_ends_it(monkeypatch):
         signal.raise_signal(signal.SIGUSR1)
 
     monkeypatch.setattr(subprocess.Popen, "__init__", start_interrupted)
-    with pytest.raises(KeyboardInterrupt), _signals_as_ctrl_c():
+    with pytest.raises(KeyboardInterrupt), signals_as_ctrl_c():
         ProcessGroup(["sleep", "30"])
     assert started[0].poll() == -signal.SIGTERM
 

@@ -9,15 +9,17 @@ import pytest
 from ase.build import bulk
 from mpi4py import MPI
 
-from quorum_md._material.lattices import name_lattice
-from quorum_md._messages.reasons import Kind
-from quorum_md._report.search import describe_search
+from quorum_md.base.reasons import Kind
 from quorum_md.cli import main
-from quorum_md.phases._inner import find_phases, read_finished_search, read_phases
-from quorum_md.phases._search import alloys, by_potential, library
-from quorum_md.phases._search.alloys import build_alloy
-from quorum_md.phases._system import prototypes
-from quorum_md.phases._system.selection import Relaxed, Search
+from quorum_md.cli.html.phases import describe_search
+from quorum_md.phases.execution.preparation import find_phases
+from quorum_md.phases.search import alloys, by_potential, library
+from quorum_md.phases.search.alloys import build_alloy
+from quorum_md.phases.search.search import read_finished_search
+from quorum_md.phases.system import prototypes
+from quorum_md.phases.system.input import read_phases
+from quorum_md.phases.system.selection import Relaxed, Search
+from quorum_md.structures.symmetry import name_lattice
 
 FOILES = "pair_style eam\npair_coeff 1 1 Cu_u3.eam\npair_coeff 2 2 Au_u3.eam\n"
 
@@ -119,8 +121,8 @@ def test_a_crystal_of_the_library_with_runs_keeps_its_cell_in_a_new_search(tmp_p
     stored = cell.read_bytes()
     (tmp_path / "phases/D0_23/state-300K-0GPa").mkdir(parents=True)
     (tmp_path / "phases/D0_23/state-300K-0GPa/00000.npz").touch()
-    prototype, ratio = next(x for x in library._read_table() if x[0].name == "D0_23")
-    monkeypatch.setattr(library, "_read_table", lambda: [(prototype._replace(shape=(1, 4)), ratio)])
+    prototype, ratio = next(x for x in library.read_table() if x[0].name == "D0_23")
+    monkeypatch.setattr(library, "read_table", lambda: [(prototype._replace(shape=(1, 4)), ratio)])
     search = run_search(tmp_path, "Cu3Au", more='leave_out = ["A15", "D2_e"]')
     assert "D0_23" in [x.name for x in search.relaxed] and cell.read_bytes() == stored
 
@@ -144,7 +146,7 @@ def test_the_library_finds_a_crystal_that_the_common_prototypes_lack(tmp_path, m
 
 @pytest.mark.slow
 def test_a_surrogate_spares_the_potential_steps_and_loses_no_crystal(tmp_path, monkeypatch):
-    evaluate = by_potential._evaluate
+    evaluate = by_potential.evaluate
     n_atoms = Counter()
     heights_meV = {}
     for surrogate in False, True:
@@ -153,7 +155,7 @@ def test_a_surrogate_spares_the_potential_steps_and_loses_no_crystal(tmp_path, m
             n_atoms[route] += len(atoms)
             return evaluate(box, atoms)
 
-        monkeypatch.setattr(by_potential, "_evaluate", count)
+        monkeypatch.setattr(by_potential, "evaluate", count)
         (folder := tmp_path / str(surrogate)).mkdir()
         near = (x for x in run_search(folder, "Cu-Au", surrogate=surrogate).relaxed if not x.remark)
         heights_meV[surrogate] = {x.name: x.height_meV for x in near if x.height_meV < 50}

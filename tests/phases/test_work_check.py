@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from quorum_md.phases._sampling import checks
+from quorum_md.phases.sampling import checks
 from quorum_md.units import EV_A3_GPA
 
 
@@ -34,5 +34,5 @@ class Box:
 
 def test_only_a_jump_counts():
     strains = np.linspace(-0.04, 0.12, 513)
-    assert checks._missed_work_eV(Box(10, 0), strains) <= 0
-    assert checks._missed_work_eV(Box(0, 0.048), strains) == pytest.approx(0.1)
+    assert checks.missed_work_eV(Box(10, 0), strains) <= 0
+    assert checks.missed_work_eV(Box(0, 0.048), strains) == pytest.approx(0.1)

@@ -5,7 +5,7 @@ import pytest
 from scipy.special import betainc
 
 from exchange_rows import mixing_of
-from quorum_md._physics.ladders import (
+from quorum_md.averages.ladders import (
     Exchange,
     Mixing,
     acceptance,

@@ -17,7 +17,7 @@ from quorum_md.cli import main
 from quorum_md.ipi import patches
 from quorum_md.ipi.run import check_input
 from quorum_md.models import load_potential
-from quorum_md.models._sanity import examine
+from quorum_md.models.checks.stability import examine
 from quorum_md.units import DALTON_ELECTRON_MASSES
 
 ROOT = Path(__file__).parents[2]

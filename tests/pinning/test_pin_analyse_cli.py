@@ -13,10 +13,10 @@ from regular_melt_data import Melt, bulk_melt, pinned_melt
 from two_phase_data import Model, bulk_job, changed, pinned_job, write
 
 from pin_tools import run_toml
-from quorum_md._io.outputs import ReportFile
 from quorum_md.averages.free_energy import MeltingPoint
+from quorum_md.base.outputs import ReportFile
 from quorum_md.cli import main
-from quorum_md.pinning.report import _caveats, both_errors
+from quorum_md.pinning.report import both_errors, caveats
 
 MODEL = Model(members=(0.004, -0.003, 0.002, -0.003), noise=(0.08, 0.12))
 
@@ -172,7 +172,7 @@ def test_a_melting_point_far_from_the_runs():
     found = SimpleNamespace(statistical_error_K=5.0)
     for T, said in ((955.0, []), (940.0, []), (990.0, ["900 to 950 K; add one at 990 K"])):
         found.temperature_K = T
-        lines = _caveats(branch, found)
+        lines = caveats(branch, found)
         assert len(lines) == len(said) and all(a in b for a, b in zip(said, lines, strict=True))
 
 
@@ -213,10 +213,10 @@ def test_help_needs_no_torch():
 
 def test_sentences_of_one_kind_are_one():
     """Eight melts with the same doubt are one line, that of the largest number."""
-    from quorum_md.pinning.report import _collapsed
+    from quorum_md.pinning.report import collapsed
 
     many = ["the term is 44 % (limit 30 %)", "other", "the term is 68 % (limit 30 %)"]
-    assert _collapsed(many) == ["the term is 68 % (limit 30 %) (2 of this kind)", "other"]
+    assert collapsed(many) == ["the term is 68 % (limit 30 %) (2 of this kind)", "other"]
 
 
 def copy_with(folder, target, **keys):

@@ -8,8 +8,8 @@ from scipy.optimize import brentq
 from two_phase_data import Model, bulk_job, pinned_job
 
 from quorum_md.averages import reweight
-from quorum_md.averages._centring import measure_centring
-from quorum_md.phases._fit.measurements import cumulants
+from quorum_md.averages.centring import measure_centring
+from quorum_md.phases.fit.measurements import cumulants
 from quorum_md.pinning.bulk import bulk
 from quorum_md.pinning.melting import branch, point
 from quorum_md.units import BOLTZMANN_EV_K as K

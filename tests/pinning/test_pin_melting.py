@@ -8,11 +8,11 @@ import pytest
 from two_phase_data import Model, bulk_job, changed, pinned_job, write
 
 from exact_series import assert_unit_normal
-from quorum_md._material.box import Frame
-from quorum_md._material.probe import ProbedFrame
 from quorum_md.averages.free_energy import shifts_with_errors
 from quorum_md.errors import QuorumError
-from quorum_md.lammps._probe import Probe
+from quorum_md.lammps.box import Frame
+from quorum_md.lammps.box_probe import ProbedFrame
+from quorum_md.lammps.probe import Probe
 from quorum_md.pinning.bulk import Fusion, Mean, bulk, fusion
 from quorum_md.pinning.checks import Refusal
 from quorum_md.pinning.melting import JudgedRun, Point, branch, compare, point

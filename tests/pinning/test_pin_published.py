@@ -13,9 +13,9 @@ from pin_tools import pin, read, write_run
 from plumed_tools import needs_kernel
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.order_parameters.pinned import Restraint, named
-from quorum_md.pinning import _forecast
-from quorum_md.pinning._ipi_with_lammps import choose_engine
+from quorum_md.pinning import forecast
 from quorum_md.pinning.crystal import build_box
+from quorum_md.pinning.ipi_with_lammps import choose_engine
 from quorum_md.pinning.jobs import ROW, Stage, read_job
 from quorum_md.pinning.prepare import describe, make_ready
 from quorum_md.units import PLUMED_EV_KJ_MOL
@@ -182,7 +182,7 @@ def make_bulk(model=MODEL, n=400):
 
 
 def list_warnings(file, jobs, center=500.0):
-    return [*_forecast.list_warnings(make_ready(file).variable, jobs, KAPPA_EV, center)]
+    return [*forecast.list_warnings(make_ready(file).variable, jobs, KAPPA_EV, center)]
 
 
 @pytest.fixture
@@ -191,7 +191,7 @@ def file(tmp_path):
 
 
 def test_good_bulk_runs_pass_in_silence(file):
-    _forecast.check_before_pinning(file, make_bulk(), KAPPA_EV, starts=True)
+    forecast.check_before_pinning(file, make_bulk(), KAPPA_EV, starts=True)
     assert not list_warnings(file, make_bulk())
 
 
@@ -205,7 +205,7 @@ def test_good_bulk_runs_pass_in_silence(file):
 )
 def test_a_run_without_a_chance_does_not_begin(jobs, kappa_eV, said, file):
     with pytest.raises(QuorumError, match=f"no pinned run at 1000 K can pass: .*{said}"):
-        _forecast.check_before_pinning(file, jobs, kappa_eV, starts=False)
+        forecast.check_before_pinning(file, jobs, kappa_eV, starts=False)
 
 
 @pytest.mark.parametrize(
@@ -214,16 +214,16 @@ def test_a_run_without_a_chance_does_not_begin(jobs, kappa_eV, said, file):
 def test_a_wrong_pressure_stops_a_new_run_but_not_a_stored_one(name, content, file):
     solid, liquid = make_bulk()
     jobs = [solid, changed(liquid, pzz_GPa=lambda p: p + 1)]
-    _forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=False)
+    forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=False)
     with pytest.raises(QuorumError, match="pressure_GPa is .* in liquid-1000.0K"):
-        _forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=True)
+        forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=True)
     (file.folder / name).mkdir(parents=True)
     (file.folder / name / "job.json").write_text(content)
-    _forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=True)
+    forecast.check_before_pinning(file, jobs, KAPPA_EV, starts=True)
     assert "cannot pass: pressure_GPa" in list_warnings(file, jobs)[0]
 
 
 def test_what_may_still_turn_out_well_is_a_warning(file):
-    _forecast.check_before_pinning(file, make_bulk(n=20), KAPPA_EV, starts=True)
+    forecast.check_before_pinning(file, make_bulk(n=20), KAPPA_EV, starts=True)
     assert "raise bulk_steps" in list_warnings(file, make_bulk(n=20))[0]
     assert "leaves the linear window" in list_warnings(file, make_bulk(), center=60.0)[0]

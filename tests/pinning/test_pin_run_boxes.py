@@ -6,8 +6,8 @@ from ase.geometry import get_layers
 from ase.neighborlist import neighbor_list
 
 from pin_tools import read
-from quorum_md._material.cells import nearest_distance
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.cells import nearest_distance
 from quorum_md.order_parameters.pinned import density_of
 from quorum_md.pinning.crystal import build_box, scaled, with_composition
 

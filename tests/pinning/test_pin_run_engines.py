@@ -9,7 +9,7 @@ from ase.build import bulk
 from lammps_tools import environment
 from pin_tools import EPSILON_EV, LJ, PLUMED, SIGMA_A, read
 from plumed_tools import needs_kernel
-from quorum_md._messages.alarm_terms import EVERY, LOOKS
+from quorum_md.base.alarm_terms import EVERY, LOOKS
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters.pinned import FourierMode, Restraint, named
 from quorum_md.pinning.crystal import build_box
@@ -37,7 +37,7 @@ def engine(tmp_path, model):
     opened = []
 
     def make(name, variable, thermostat="langevin", where="job", crystal=None, **more):
-        from quorum_md.pinning._ipi_with_lammps import choose_engine
+        from quorum_md.pinning.ipi_with_lammps import choose_engine
 
         folder = tmp_path / f"{where}-{name}"
         folder.mkdir(exist_ok=True)

@@ -10,7 +10,7 @@ import hangs
 from lammps_tools import BIN
 from lammps_tools import environment as with_plugin
 from pin_tools import pin
-from quorum_md._messages.checks import duration_s
+from quorum_md.base.checks import duration_s
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import read_jobs
 

@@ -15,7 +15,7 @@ import pytest
 import forked
 import hangs
 from pin_tools import BIN, EPSILON_EV, SIGMA_A, command, environment, pin, series, write_run
-from quorum_md._io.files import read_json, write_json
+from quorum_md.base.files import read_json, write_json
 from quorum_md.pinning.jobs import COLUMNS, read_job
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 from small_snap import SMALL_SNAP, write_small_snap

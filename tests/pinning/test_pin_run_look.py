@@ -6,9 +6,9 @@ import pytest
 
 from pin_tools import LJ, PLUMED, read
 from quorum_md.errors import QuorumError
-from quorum_md.pinning._unchanged import warn_of_changes
 from quorum_md.pinning.jobs import Checkpoint, JobFolder, Planned
 from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.unchanged import warn_of_changes
 from quorum_md.pinning.workflow import Workflow
 
 JOB = Planned("solid", 90.0)

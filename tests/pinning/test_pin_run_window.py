@@ -10,13 +10,13 @@ from quorum_md.errors import QuorumError
 from quorum_md.pinning import prepare
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import Planned
-from quorum_md.pinning.prepare import _kappa, check_variable, make_ready, stages
+from quorum_md.pinning.prepare import check_variable, choose_kappa, make_ready, stages
 from quorum_md.units import thermal_energy_eV
 
 
 def kappas(tmp_path, inertia, *factors):
     file = read(tmp_path)
-    return [_kappa(file, 100.0, 10.0, inertia, one) for one in factors]
+    return [choose_kappa(file, 100.0, 10.0, inertia, one) for one in factors]
 
 
 @pytest.mark.parametrize("inertia", [1e-6, 1.0])
@@ -63,9 +63,9 @@ def test_a_melt_with_crystal_left_in_it(tmp_path, monkeypatch):
     assert melt.name == "melt" and melt.order == 4.0
     monkeypatch.setattr(prepare, "_q_and_std", lambda job: job.level)
     solid = SimpleNamespace(level=(0.8 * ready.values[0], 0.6), temperature_K=90.0)
-    prepare._check_phases(ready, solid, SimpleNamespace(level=(1.0, 0.5)))
+    prepare.check_phases(ready, solid, SimpleNamespace(level=(1.0, 0.5)))
     with pytest.raises(QuorumError, match="one of them melted or froze"):
-        prepare._check_phases(ready, solid, SimpleNamespace(level=(4.5, 0.5)))
+        prepare.check_phases(ready, solid, SimpleNamespace(level=(4.5, 0.5)))
 
 
 class Series(dict):
@@ -78,9 +78,9 @@ def test_a_melt_that_boils(tmp_path):
     """A melt may be a fifth larger than its crystal, but not twice as large."""
     file = read(tmp_path)
     solid, melt, gas = (Series(volume_A3=np.full(10, x)) for x in (100.0, 120.0, 200.0))
-    prepare._check_melt(file, solid, melt)
+    prepare.check_melt(file, solid, melt)
     with pytest.raises(QuorumError, match="has 2 times the volume of the crystal, .* it boils"):
-        prepare._check_melt(file, solid, gas)
+        prepare.check_melt(file, solid, gas)
 
 
 class Counter:

@@ -8,10 +8,10 @@ import pytest
 from scipy.stats import norm
 from two_phase_data import Model, bulk_job, pinned_job
 
-from quorum_md._messages.reasons import Kind, full_reasons
+from quorum_md.base.reasons import Kind, full_reasons
 from quorum_md.pinning import report
 from quorum_md.pinning.bulk import bulk
-from quorum_md.pinning.jobs import _name_wall_columns
+from quorum_md.pinning.jobs import name_wall_columns
 from quorum_md.pinning.melting import branch, point
 
 MODEL = Model(tau=0.5)
@@ -38,7 +38,7 @@ def make_walled_job(seed, onset, stiffness, correlation=0.8, skew=0.0, sides=(1,
         energy_eV = job.kT_eV * stiffness * beyond**2
         columns += [x, 2 * side * job.kT_eV * stiffness * beyond, energy_eV]
     kept = rng.random(n) < np.exp(-sum(columns[2::3]) / job.kT_eV)
-    every = job.columns | dict(zip(_name_wall_columns(len(sides)), columns, strict=True))
+    every = job.columns | dict(zip(name_wall_columns(len(sides)), columns, strict=True))
     columns = {name: values[kept] for name, values in every.items()}
     return replace(job, columns=columns, members_eV=job.members_eV[kept])
 
@@ -82,7 +82,7 @@ def test_the_stated_shift_is_that_of_a_truncated_gaussian():
     shift_q = -0.8 * norm.pdf(edge) / norm.cdf(edge) * (job.kT_eV / job.kappa_eV) ** 0.5
     exact_meV = -1e3 * job.kappa_eV * shift_q * MODEL.delta_q / MODEL.n_atoms
     result = branch([judge(job)])
-    text = " ".join(" ".join(report._melting_lines(SimpleNamespace(folder="pin"), result)).split())
+    text = " ".join(" ".join(report.melting_lines(SimpleNamespace(folder="pin"), result)).split())
     stated_meV = float(text.partition("shifts Δμ by ")[2].split()[0])
     assert stated_meV == pytest.approx(exact_meV, rel=0.15) and result.melting.verdict == "ok"
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from mpi4py import MPI
 
-from quorum_md._io.files import OutOfTime, Stop
-from quorum_md._processes.team import Team
+from quorum_md.base.files import OutOfTime, Stop
+from quorum_md.base.team import Team
 from quorum_md.errors import QuorumError, warn
 
 

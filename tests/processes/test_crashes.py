@@ -14,12 +14,12 @@ from mpi4py import MPI
 import hangs
 import pin_tools
 import remd_tools
-from quorum_md._messages.reasons import Kind, kind_of
-from quorum_md._processes import crashes
+from quorum_md.base import crashes
+from quorum_md.base.reasons import Kind, kind_of
 from quorum_md.phases import analyse, run
-from quorum_md.phases._execution.crashes import _CRASHED as CRASHED
-from quorum_md.phases._execution.runner import LammpsRunner
-from quorum_md.phases._execution.workflow import run_with
+from quorum_md.phases.execution.crashes import CRASHED
+from quorum_md.phases.execution.runner import LammpsRunner
+from quorum_md.phases.execution.workflow import run_with
 
 QUORUM = [sys.executable, "-m", "quorum_md.cli"]
 MPIEXEC = [str(Path(sys.executable).with_name("mpiexec")), "-n", "2"]
@@ -37,7 +37,7 @@ error_meV = 5
 # Python runs this at its start. It lets the dynamics of one job end the process by a signal.
 SITECUSTOMIZE = """
 import ctypes, os, sys
-if "quorum_md.cli" in sys.orig_argv or "quorum_md._from_potential._alone" in sys.orig_argv:
+if "quorum_md.cli" in sys.orig_argv or "quorum_md.learning.surrogate.alone" in sys.orig_argv:
     from quorum_md.lammps.replica import Replica
     advance = Replica.advance
     def crash(self, steps):
@@ -75,8 +75,8 @@ def assert_is_left_out(folder):
 def test_each_signal_of_a_crash_leaves_its_mark(tmp_path, name):
     program = (
         "import signal; from pathlib import Path\n"
-        "from quorum_md._messages.reasons import Problem\n"
-        "from quorum_md._processes.crashes import restart_after_crash as guard\n"
+        "from quorum_md.base.reasons import Problem\n"
+        "from quorum_md.base.crashes import restart_after_crash as guard\n"
         f"with guard(Problem('crash', 'resume'), Path('mark')): signal.raise_signal(signal.{name})"
     )
     done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True)
@@ -85,7 +85,7 @@ def test_each_signal_of_a_crash_leaves_its_mark(tmp_path, name):
 
 
 def test_a_new_start_counts_the_time_of_the_first(monkeypatch):
-    monkeypatch.setenv(crashes._FIRST_START, repr(time.time() - 1e6))
+    monkeypatch.setenv(crashes.FIRST_START, repr(time.time() - 1e6))
     assert time.monotonic() - crashes.find_first_start() == pytest.approx(1e6, rel=0.01)
 
 

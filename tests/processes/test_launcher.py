@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from quorum_md._processes import cores, launcher, programs
-from quorum_md._processes.mpi import limit_threads, run_on_all
-from quorum_md.errors import _LAUNCHED_FROM, QuorumError
+from quorum_md.base import cores, launch, programs
+from quorum_md.base.mpi import limit_threads, run_on_all
+from quorum_md.errors import LAUNCHED_FROM, QuorumError
 
 
 @pytest.fixture(autouse=True)
@@ -16,10 +16,10 @@ def _four_cores(monkeypatch):
     monkeypatch.delenv("QUORUM_CORES")
     monkeypatch.setenv("OMP_NUM_THREADS", "1")
     monkeypatch.setattr(cores, "list_cores", lambda: range(4))
-    monkeypatch.setattr(cores, "_count_physical_cores", lambda _: 4)
-    monkeypatch.setattr(cores, "_list_quotas", lambda _: [])
+    monkeypatch.setattr(cores, "count_physical_cores", lambda _: 4)
+    monkeypatch.setattr(cores, "list_quotas", lambda _: [])
     monkeypatch.setattr(cores, "_JOB_IDS", {})
-    monkeypatch.setattr(launcher, "_try_ranks", launcher._try_ranks.__wrapped__)
+    monkeypatch.setattr(launch, "try_ranks", launch.try_ranks.__wrapped__)
 
 
 @pytest.fixture
@@ -40,7 +40,7 @@ def test_ranks_in_a_step_of_slurm_do_not_call_srun(monkeypatch, install, tmp_pat
     job = {"JOBID": 7, "NODELIST": "localhost", "NNODES": 1, "TASKS_PER_NODE": 1, "CPUS_ON_NODE": 2}
     for name, value in job.items():
         monkeypatch.setenv(f"SLURM_{name}", str(value))
-    assert launcher.settle_ranks("auto", pytest.fail) == 2
+    assert launch.settle_ranks("auto", pytest.fail) == 2
     assert not (tmp_path / "called").exists()
 
 
@@ -50,7 +50,7 @@ def test_ranks_in_a_step_of_slurm_do_not_call_srun(monkeypatch, install, tmp_pat
 def test_mpiexec_sees_the_job_only_if_it_needs_other_nodes(monkeypatch, n_nodes, n_ranks, is_seen):
     monkeypatch.setenv("SLURM_CPUS_ON_NODE", "2")
     monkeypatch.setenv("SLURM_JOB_NUM_NODES", str(n_nodes))
-    assert ("SLURM_CPUS_ON_NODE" in launcher.make_rank_environment(n_ranks)) == is_seen
+    assert ("SLURM_CPUS_ON_NODE" in launch.make_rank_environment(n_ranks)) == is_seen
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_the_threads_that_pbs_sets_are_those_of_all_ranks(monkeypatch, tmp_path)
     monkeypatch.setenv("NCPUS", "4")
     monkeypatch.setenv("OMP_NUM_THREADS", "4")
     assert cores.find_rank_limit().number == 4
-    threads = [launcher.make_rank_environment(n)["OMP_NUM_THREADS"] for n in (1, 4)]
+    threads = [launch.make_rank_environment(n)["OMP_NUM_THREADS"] for n in (1, 4)]
     assert threads == ["4", "1"]
 
 
@@ -100,7 +100,7 @@ def test_the_command_sets_its_threads_before_numpy_reads_them():
 @pytest.mark.parametrize(("name", "value"), [("OMP_NUM_THREADS", "4"), ("SLURM_CPUS_ON_NODE", "1")])
 def test_auto_says_what_limits_it_to_one_rank(monkeypatch, capsys, name, value):
     monkeypatch.setenv(name, value)
-    assert launcher.settle_ranks(1, pytest.fail) == launcher.settle_ranks("auto", print) == 1
+    assert launch.settle_ranks(1, pytest.fail) == launch.settle_ranks("auto", print) == 1
     assert f"{name} is {value}" in capsys.readouterr().out
 
 
@@ -118,28 +118,28 @@ def test_auto_says_what_limits_it_to_one_rank(monkeypatch, capsys, name, value):
 def test_ranks_that_do_not_start(monkeypatch, install, capsys, script, cause):
     install("mpiexec", script)
     if "sleep" in script:
-        monkeypatch.setattr(launcher, "_TRIAL_S", 0.1)
-    assert launcher.settle_ranks("auto", print) == 1
+        monkeypatch.setattr(launch, "_TRIAL_S", 0.1)
+    assert launch.settle_ranks("auto", print) == 1
     assert cause in capsys.readouterr().out
     with pytest.raises(QuorumError, match=f"{cause}.*give ranks = 1"):
-        launcher.settle_ranks(2, pytest.fail)
+        launch.settle_ranks(2, pytest.fail)
 
 
 def test_a_job_of_several_ranks_cannot_continue_on_one(install):
     install("mpiexec", "exit 1")
     with pytest.raises(QuorumError, match="give ranks_per_job = 1"):
-        launcher.settle_ranks("auto", pytest.fail, per_job=2)
+        launch.settle_ranks("auto", pytest.fail, per_job=2)
 
 
 @pytest.mark.parametrize("code", [0, 1, 2, 3])
 def test_the_exit_code_of_the_ranks_is_passed_on(monkeypatch, install, code):
-    monkeypatch.setenv(_LAUNCHED_FROM, "log")
+    monkeypatch.setenv(LAUNCHED_FROM, "log")
     install("mpiexec", f"exit {run_on_all('phases', False, lambda _: code)}")
-    assert launcher.launch_command(["phases"], 2) == code
+    assert launch.launch_command(["phases"], 2) == code
 
 
 @pytest.mark.parametrize("code", [1, 9, 137])
 def test_the_exit_code_of_mpiexec_is_an_error(install, code):
     install("mpiexec", f"exit {code}")
     with pytest.raises(QuorumError, match=f"mpiexec ended with code {code}"):
-        launcher.launch_command(["phases"], 2)
+        launch.launch_command(["phases"], 2)

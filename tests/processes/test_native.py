@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import hangs
-from quorum_md._processes import native
+from quorum_md.base import native
 from quorum_md.errors import QuorumError
 
 SOURCE = """
@@ -134,7 +134,7 @@ def test_a_relative_cache_is_ignored(monkeypatch, tmp_path):
 START = """
 import fcntl, sys
 from pathlib import Path
-from quorum_md._processes import native
+from quorum_md.base import native
 native.source_folder = lambda: Path(sys.argv[1])
 if sys.argv[2] == "no locks":
     def flock(*_): raise OSError(37, "No locks available")

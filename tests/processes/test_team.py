@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import forked
-from quorum_md._processes.programs import environment
+from quorum_md.base.programs import environment
 
 
 def test_three_ranks_share_tasks(tmp_path):

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 import biased_dimer as dimer
-from quorum_md.analysis._loading import load_runs
 from quorum_md.analysis.free_energy import free_energies_of
+from quorum_md.analysis.loading import load_runs
 from quorum_md.errors import QuorumError, QuorumWarning
 
 EXACT = {"pe": dimer.exact(dimer.potential_eV), "v_r": dimer.exact(lambda r: r)}

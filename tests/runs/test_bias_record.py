@@ -11,7 +11,7 @@ import biased_dimer as dimer
 import ipi_like
 from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
-from quorum_md.runs._bias import Source, decode_biases, encode_biases
+from quorum_md.runs.bias import Source, decode_biases, encode_biases
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.records import write_records
 from quorum_md.runs.run import Bias

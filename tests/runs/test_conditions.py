@@ -8,12 +8,12 @@ import pytest
 from ase import Atoms
 
 from quorum_md import average, load_runs
-from quorum_md._io.files import sha256_of
+from quorum_md.base.files import sha256_of
 from quorum_md.models.load import find_model
-from quorum_md.runs._assembly import assemble
-from quorum_md.runs._conditions import Trait, broken_conditions
+from quorum_md.runs.assembly import assemble
+from quorum_md.runs.conditions import Trait, broken_conditions
 from quorum_md.runs.records import read_records, write_records
-from quorum_md.units import _EV_DA, thermal_energy_eV
+from quorum_md.units import EV_DA, thermal_energy_eV
 
 N_ATOMS, EPSILON = 32, "dielectric_constant:c_M"
 
@@ -76,7 +76,7 @@ def test_the_shipped_water_is_not_for_vapour(tmp_path, per_atom_A3, expected):
 def molecules(path, steps):
     """Thermal OH bonds with a period of 9 fs."""
     rng, omega_fs, frames = np.random.default_rng(0), 2 * np.pi / 9, []
-    amplitude_A = np.sqrt(2 * thermal_energy_eV(300) * _EV_DA / 0.948) / (1e3 * omega_fs)
+    amplitude_A = np.sqrt(2 * thermal_energy_eV(300) * EV_DA / 0.948) / (1e3 * omega_fs)
     sites = 5.0 * np.array([*np.ndindex(4, 4, 1)])
     phases = rng.uniform(0, 2 * np.pi, len(sites))
     for step in steps:

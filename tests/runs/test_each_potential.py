@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import lammps_like as like
-from quorum_md.analysis._potentials import potential_sources
+from quorum_md.analysis.sections import potential_sources
 from quorum_md.cli import main
 from quorum_md.runs.lammps import load_runs
 

@@ -11,7 +11,7 @@ import ipi_like
 import lammps_like as like
 from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
-from quorum_md.runs._conditions import Trait
+from quorum_md.runs.conditions import Trait
 from quorum_md.runs.lammps import load_run
 from quorum_md.units import thermal_energy_eV
 

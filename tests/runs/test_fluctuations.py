@@ -10,8 +10,8 @@ from scipy.spatial.transform import Rotation
 from scipy.special import ndtr
 
 import quorum_md
-from quorum_md._io.tables import Column, Table
 from quorum_md.analysis import check_observable
+from quorum_md.base.tables import Column, Table
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps.script import ALIASES

@@ -6,7 +6,7 @@ import pytest
 import ipi_like as like
 from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
-from quorum_md.runs._ensemble_checks import work_ratio
+from quorum_md.runs.ensemble_checks import work_ratio
 from quorum_md.units import EV_A3_BAR
 
 N_ROWS = 2000

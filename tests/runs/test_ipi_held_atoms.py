@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from ipi_like import INPUT, harmonic_run, write_run
-from quorum_md._messages.reasons import full_sentences
-from quorum_md.runs._ensemble_checks import heat_ratio
+from quorum_md.base.reasons import full_sentences
+from quorum_md.runs.ensemble_checks import heat_ratio
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.records import read_records, write_records
 

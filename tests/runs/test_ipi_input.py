@@ -11,7 +11,7 @@ from ipi_like import (
 )
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.ipi import load_run
-from quorum_md.runs.ipi_files import read_ipi_input
+from quorum_md.runs.ipi.files import read_ipi_input
 from quorum_md.units import IPI_UNITS, ipi_unit
 
 RUN = harmonic_run(200)

@@ -6,8 +6,8 @@ import pytest
 import ipi_like
 import lammps_like as like
 from quorum_md.analysis import averages_of
-from quorum_md.analysis.select import _of_runs
-from quorum_md.averages._linear_members import are_linear, marked
+from quorum_md.analysis.select import of_runs
+from quorum_md.averages.members import are_linear, marked
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs import ipi
@@ -15,7 +15,7 @@ from quorum_md.runs.lammps import load_run, load_runs
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.records import read_records, write_records
 from quorum_md.structures.beside import facts_beside
-from quorum_md.verification._averages import _of_driving
+from quorum_md.verification.averages import average_under_driving
 
 N = 400
 RUN = ipi_like.harmonic_run(N)
@@ -62,7 +62,7 @@ def test_what_is_computed_from_forces_is_doubtful_and_cannot_be_tuned(tmp_path, 
     assert [reason.kind for reason in run.observable(name)._doubts] == ["no_reweighting"]
     assert run.reweight(name).verdict != "ok" and name in run.names()
     with pytest.raises(QuorumError, match="computed from forces"):
-        _of_driving(run, run.observable(name))
+        average_under_driving(run, run.observable(name))
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_each_stage_gets_its_own_frames(tmp_path, name):
     assert [average_position_A(run, dump) for run in runs] == [1, 2, 3]
     write_records(tmp_path / "run.h5", runs)
     assert average_position_A(read_records(tmp_path / "run.h5")[1], dump) == 2
-    (candidates,) = _of_runs(runs[:1], [[dump]], None)
+    (candidates,) = of_runs(runs[:1], [[dump]], None)
     assert candidates.structures([5])[0].positions[0, 0] == pytest.approx(1, abs=0.1)
 
 

@@ -12,9 +12,9 @@ from ase.io import read
 
 from quorum_md.analysis import averages_of
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs.find import find_run
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.lammps.log import read_log
+from quorum_md.runs.read import find_run
 from quorum_md.runs.records import read_records, write_records
 from quorum_md.structures.trajectory import Trajectory
 

@@ -10,7 +10,7 @@ from ase import Atoms
 
 from lammps import lammps
 from quorum_md import average, load_runs
-from quorum_md.analysis._trajectories import open_files
+from quorum_md.analysis.trajectories import open_files
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.figures.series import read_series

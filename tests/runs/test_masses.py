@@ -11,9 +11,9 @@ from ase import Atoms
 import ipi_like
 import lammps_like
 from quorum_md.analysis import load_runs
-from quorum_md.analysis._trajectories import along_trajectories, with_masses
-from quorum_md.analysis.score import _frames
-from quorum_md.runs._ipi_masses import masses_of_input
+from quorum_md.analysis.score import read_steps_and_energies
+from quorum_md.analysis.trajectories import along_trajectories, with_masses
+from quorum_md.runs.ipi.settings import masses_of_input
 from quorum_md.runs.records import write_records
 from quorum_md.structures.read import read_frames
 from quorum_md.structures.trajectory import Trajectory
@@ -68,7 +68,7 @@ def test_masses_of_i_pi(start, expected, tmp_path):
     (alone,) = load_runs(properties, temperature_K=300, **files)  # finds the input beside
     for each in (run, alone):
         assert masses_in(each, "sim.pos_0.xyz") == pytest.approx(expected, abs=1e-3)
-    scored = next(_frames(Path("sim.pos_0.xyz"), {}))
+    scored = next(read_steps_and_energies(Path("sim.pos_0.xyz"), {}))
     assert scored.get_masses() == pytest.approx(expected, abs=1e-3)
     write_records("run.h5", [run])
     Path(name).unlink()

@@ -9,7 +9,7 @@ from ase import Atoms
 
 from exact_transitions import TwoStateLiquid, two_phases
 from quorum_md.analysis import average
-from quorum_md.runs._overlaps import OverlapGraph
+from quorum_md.runs.overlaps import OverlapGraph
 from quorum_md.runs.pool import pooled
 from run_tools import without_bias
 

@@ -7,13 +7,12 @@ from pathlib import Path
 import pytest
 
 from plumed_tools import needs_kernel
-from quorum_md._parsing.plumed_words import read_actions
-from quorum_md._processes.plumed import find_kernel
+from quorum_md.base.plumed import find_kernel
+from quorum_md.base.plumed_words import read_actions
 from quorum_md.order_parameters import PlumedInput
-from quorum_md.order_parameters._actions import is_bias
-from quorum_md.runs._plumed_actions import ACTIONS, applies_forces, look_up
-from quorum_md.runs._plumed_input import read_facts
-from quorum_md.runs._support import UNKNOWN
+from quorum_md.order_parameters.actions import is_bias
+from quorum_md.runs.plumed import ACTIONS, applies_forces, look_up, read_facts
+from quorum_md.runs.support import UNKNOWN
 from quorum_md.units import HARTREE_EV, KJ_MOL_EV
 
 ROOT = Path(__file__).parents[2]

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from ipi_like import INPUT, write_run
-from quorum_md._io.tables import Column
 from quorum_md.averages import reweight
+from quorum_md.base.tables import Column
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs.colvar import _common_rows, _read_time_fs
+from quorum_md.runs.colvar import common_rows, read_time_fs
 from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.pool import pooled
@@ -177,7 +177,7 @@ def test_a_bias_from_colvar(tmp_path):
     write_colvar(tmp_path / "COLVAR", run, 0.5, range(0, 4000, 2))
     frames = read(tmp_path / "b")
     table = read_colvar(tmp_path / "COLVAR")
-    rows, of_colvar = _common_rows(table, frames.steps, frames.timestep_fs, _read_time_fs("ps"))
+    rows, of_colvar = common_rows(table, frames.steps, frames.timestep_fs, read_time_fs("ps"))
     bias = table.column("restraint.bias").values[of_colvar]
     np.testing.assert_array_equal(frames.steps[rows], np.arange(0, 4000, 2))
     part = frames.part(rows)
@@ -224,7 +224,7 @@ def test_bad_colvar_is_a_sentence(tmp_path):
         (1.0, "ps", steps[1::2], "files of one run"),
     ]:
         with pytest.raises(QuorumError, match=message):
-            _common_rows(table, wanted, timestep_fs, _read_time_fs(unit))
+            common_rows(table, wanted, timestep_fs, read_time_fs(unit))
 
 
 def write_extxyz(path, run, **extra):

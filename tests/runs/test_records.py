@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from test_pool import folder_of, read
 
-from quorum_md._io.tables import Column
+from quorum_md.base.tables import Column
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.pool import pooled

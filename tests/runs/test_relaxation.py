@@ -13,9 +13,9 @@ from quorum_md import average, load_runs
 from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.cli import main
-from quorum_md.runs._relaxation import independent_frames, motion_of
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.records import read_records, write_records
+from quorum_md.runs.relaxation import independent_frames, motion_of
 
 N_ATOMS, SPACING_A, SWAP = 108, 2.5, "fix mc all atom/swap 10 1 1 300 types 1 2"
 

@@ -10,11 +10,11 @@ import pytest
 from test_ipi_files import replicas
 from test_pool import COLVAR, DOF, folder_of, oscillators, write_colvar, write_extxyz
 
-from quorum_md.analysis._loading import load_runs
-from quorum_md.analysis._trajectories import _merged
+from quorum_md.analysis.loading import load_runs
+from quorum_md.analysis.trajectories import merged
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.runs.colvar import _stated_bias
+from quorum_md.runs.colvar import stated_bias
 from quorum_md.units import BOLTZMANN_EV_K
 
 
@@ -145,7 +145,7 @@ def test_colvar_of_i_pi_with_a_stride(two_runs, tmp_path, capsys):
     write_colvar(tmp_path / "COLVAR", run, 0.5, range(1, 100, 10), step_ps=1.0)
     frames = load_runs("b/input.xml", discard=0)[0].part(slice(0, None, 10))
     with pytest.raises(QuorumError, match="one step late; run with STRIDE=1"):
-        _stated_bias(frames, "COLVAR", "restraint.bias", 1e3, 1e3, 1.0, ())
+        stated_bias(frames, "COLVAR", "restraint.bias", 1e3, 1e3, 1.0, ())
 
 
 def test_biases_of_frames_without_steps(tmp_path, monkeypatch, capsys):
@@ -269,8 +269,8 @@ def test_pooled_runs_have_a_trajectory_each(tmp_path, monkeypatch, capsys):
 
 def test_notes_are_merged_between_runs_only():
     cold, hot = ("shell 1: 3.0 Å", "shell 2: 3.9 Å", "bcc"), ("shell 1: 3.1 Å", "shell 2: 3.9 Å")
-    assert _merged([cold]) == [*cold]
-    assert _merged([cold, hot]) == [f"{cold[0]} (in the first run, similar in 1 more)", *cold[1:]]
+    assert merged([cold]) == [*cold]
+    assert merged([cold, hot]) == [f"{cold[0]} (in the first run, similar in 1 more)", *cold[1:]]
 
 
 def test_what_files_of_positions_do_not_say(two_runs, tmp_path, capsys):

@@ -8,8 +8,8 @@ import pytest
 import lammps_like as like
 from ipi_like import harmonic_run
 from lammps_like import write
-from quorum_md._io.files import sha256_of
-from quorum_md.analysis._trajectories import TrajectoryObservables
+from quorum_md.analysis.trajectories import TrajectoryObservables
+from quorum_md.base.files import sha256_of
 from quorum_md.errors import QuorumError
 from quorum_md.models.potential import DATA
 from quorum_md.runs.lammps import load_run

@@ -14,10 +14,10 @@ import pytest
 import lammps_like as like
 from lammps_tools import LMP
 from quorum_md import average, load_runs
-from quorum_md.averages._uniformity import thermal_share
+from quorum_md.averages.distance import thermal_share
 from quorum_md.averages.ensemble import CommitteeRun, ensemble
 from quorum_md.cli import main
-from quorum_md.runs._relaxation import Motion
+from quorum_md.runs.relaxation import Motion
 from quorum_md.units import EV_A3_BAR, thermal_energy_eV
 
 KT_EV, N_ATOMS, N_ROWS, VOLUME_A3 = thermal_energy_eV(1300), 216, 2000, 2750.0

@@ -13,9 +13,9 @@ import lammps_like as like
 from quorum_md.analysis import load_runs
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs._ipi_fields import FIELDS, PARENTS
-from quorum_md.runs.ipi_files import read_ipi_input
-from quorum_md.runs.lammps._fix_styles import FIX_STYLES
+from quorum_md.runs.ipi.fields import FIELDS, PARENTS
+from quorum_md.runs.ipi.files import read_ipi_input
+from quorum_md.runs.lammps.fix_styles import FIX_STYLES
 from quorum_md.runs.lammps.script import ACCELERATOR
 from quorum_md.runs.pool import pooled
 

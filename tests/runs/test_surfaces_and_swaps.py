@@ -10,8 +10,8 @@ import forked
 import remd_tools
 from lammps_tools import LMP
 from quorum_md import QuorumError, average, load_runs
-from quorum_md._messages.reasons import full_sentences
-from quorum_md.observables._spacing import measure_atomic_volume_A3
+from quorum_md.base.reasons import full_sentences
+from quorum_md.observables.frames import measure_atomic_volume_A3
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.records import read_records, write_records
 from quorum_md.structures.frames import frames_of

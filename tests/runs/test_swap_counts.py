@@ -15,7 +15,7 @@ from quorum_md import average, averages_of, load_runs
 from quorum_md.exchange.records import NAME, TRAJECTORY, write_exchange_records
 from quorum_md.exchange.report import status
 from quorum_md.runs.records import read_records, write_records
-from quorum_md.verification._averages import _averages
+from quorum_md.verification.averages import compute_model_averages
 from remd_tools import POTENTIALS, THERMOSTATS, remd, write_run
 from swap_tools import OURS, swaps, system
 
@@ -113,7 +113,7 @@ def test_a_trajectory_counts_each_element(tmp_path, commands, mobile, expected, 
     ase.io.write(path := tmp_path / "run.extxyz", frames)
     runs = load_runs(counted(tmp_path, commands, {}))
     assert kinds(runs, trajectories=path) == expected
-    assert _averages(runs, ["pe"], [[path]])["PotEng"].result.reason_kinds == expected
+    assert compute_model_averages(runs, ["pe"], [[path]])["PotEng"].result.reason_kinds == expected
 
 
 @pytest.mark.parametrize(("is_connected", "expected"), [(True, []), (False, ["few_swaps"])])

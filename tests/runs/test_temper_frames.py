@@ -7,7 +7,7 @@ import pytest
 
 from quorum_md.analysis import averages_of, load_runs
 from quorum_md.errors import QuorumError
-from quorum_md.runs.lammps import _temper
+from quorum_md.runs.lammps import temper
 from quorum_md.runs.records import write_records
 from quorum_md.units import BOLTZMANN_EV_K
 from temper_like import SPRING_EV_A2, write_ladder
@@ -87,8 +87,8 @@ def test_all_temperatures_are_pooled(ladder):
 
 def test_each_log_is_read_once(ladder, monkeypatch):
     paths = []
-    read_log = _temper.read_log
-    monkeypatch.setattr(_temper, "read_log", lambda path: paths.append(path) or read_log(path))
+    read_log = temper.read_log
+    monkeypatch.setattr(temper, "read_log", lambda path: paths.append(path) or read_log(path))
     assert len(load_runs(ladder, each="temperature")) == len(paths) == len(KELVINS)
 
 

@@ -10,7 +10,7 @@ from scipy.signal import lfilter
 import hangs
 from lammps_tools import BIN
 from quorum_md.analysis import average, averages_of, load_runs
-from quorum_md.runs.ipi_files import read_ipi_input
+from quorum_md.runs.ipi.files import read_ipi_input
 from quorum_md.runs.records import read_records, write_records
 from quorum_md.structures.trajectory import Trajectory
 

@@ -12,15 +12,15 @@ import numpy as np
 from ase import Atoms
 from scipy.signal import lfilter
 
-from quorum_md._material import stability
-from quorum_md._material.symmetry import FREEDOMS, primitive_of
-from quorum_md.phases._blocks.reference import of_fluid_eV, of_springs_eV
-from quorum_md.phases._blocks.store import Block, has_fixed_fraction
-from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT, NO_SWAPS
-from quorum_md.phases._sampling.lengths import count_full_steps
-from quorum_md.phases._system.grid import State
-from quorum_md.phases._system.phase import Phase
-from quorum_md.phases._system.prototypes import PROTOTYPES
+from quorum_md.lammps import stability
+from quorum_md.phases.blocks.reference import of_fluid_eV, of_springs_eV
+from quorum_md.phases.blocks.store import Block, has_fixed_fraction
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT, NO_SWAPS
+from quorum_md.phases.sampling.lengths import count_full_steps
+from quorum_md.phases.system.grid import State
+from quorum_md.phases.system.phase import Phase
+from quorum_md.phases.system.prototypes import PROTOTYPES
+from quorum_md.structures.symmetry import FREEDOMS, primitive_of
 from quorum_md.units import BOLTZMANN_EV_K
 
 from .material import COMPOUNDS, HAZARD_STEPS, Material, compute_mixing

@@ -14,17 +14,17 @@ from unittest.mock import patch
 import ase.io
 import numpy as np
 
-from quorum_md._parsing.elements import mass_Da
-from quorum_md.diagram._boundaries.hull import measure_above_hull_eV
-from quorum_md.phases._blocks.reference import SIZE_ERROR_KT
-from quorum_md.phases._blocks.store import PAIR_TRIAL, Block, Store
-from quorum_md.phases._execution import workflow
-from quorum_md.phases._fit import phase_runs, phonons
-from quorum_md.phases._planning.jobs import Job
-from quorum_md.phases._sampling.box import JobContext, StoppedError
-from quorum_md.phases._system.input import read_phases
-from quorum_md.phases._system.prototypes import PROTOTYPES
-from quorum_md.phases._system.selection import Relaxed, Search
+from quorum_md.base.elements import mass_Da
+from quorum_md.diagram.boundaries.hull import measure_above_hull_eV
+from quorum_md.phases.blocks.reference import SIZE_ERROR_KT
+from quorum_md.phases.blocks.store import PAIR_TRIAL, Block, Store
+from quorum_md.phases.execution import workflow
+from quorum_md.phases.fit import phase_runs, phonons
+from quorum_md.phases.planning.jobs import Job
+from quorum_md.phases.sampling.box import JobContext, StoppedError
+from quorum_md.phases.system.input import read_phases
+from quorum_md.phases.system.prototypes import PROTOTYPES
+from quorum_md.phases.system.selection import Relaxed, Search
 from quorum_md.units import BOLTZMANN_EV_K
 
 from .blocks import DISTORTED, VOLUME_A3, BlockSource, build_compound

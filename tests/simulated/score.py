@@ -10,7 +10,7 @@ import numpy as np
 from scipy.ndimage import distance_transform_edt
 
 from quorum_md.diagram import TieLine, Transition, UnknownField
-from quorum_md.phases._fit.fitted_diagram import FittedDiagram
+from quorum_md.phases.fit.fitted_diagram import FittedDiagram
 
 from .blocks import shorten_name
 from .elements import Element

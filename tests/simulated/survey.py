@@ -15,8 +15,8 @@ from tqdm import tqdm
 if __name__ == "__main__":
     sys.path[0] = str(Path(__file__).resolve().parents[1])
 
-from quorum_md.phases._fit.fitted_diagram import read_fitted_diagram
-from quorum_md.phases._output.report import shortfalls
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
+from quorum_md.phases.output.report import shortfalls
 from simulated.elements import Element, make_element
 from simulated.material import Material, make_material
 from simulated.runner import SimulatedRunner, do_without_frames, write_run_file

@@ -5,8 +5,8 @@ import re
 import numpy as np
 import pytest
 
-from quorum_md.diagram._output.experiment import tabulate_comparisons
-from quorum_md.phases._fit.fitted_diagram import read_fitted_diagram
+from quorum_md.diagram.output.experiment import tabulate_comparisons
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
 
 from . import report
 from .elements import make_element

@@ -5,10 +5,10 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from quorum_md._io.files import STOPPED
-from quorum_md.diagram._output import files
-from quorum_md.phases._fit import fitted_diagram as _fitted
-from quorum_md.phases._fit.fitted_diagram import read_fitted_diagram
+from quorum_md.base.files import STOPPED
+from quorum_md.diagram.output import files
+from quorum_md.phases.fit import fitted_diagram as _fitted
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
 
 from . import report
 from .material import MELT, list_seeds, make_material

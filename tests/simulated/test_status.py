@@ -1,12 +1,12 @@
 """`--status` asks the planner of the run, so the two agree on what is left."""
 
 from quorum_md import Diagram
-from quorum_md._io.files import STOPPED
+from quorum_md.base.files import STOPPED
 from quorum_md.phases import analyse
-from quorum_md.phases._execution import workflow
-from quorum_md.phases._fit.fitted_diagram import read_fitted_diagram
-from quorum_md.phases._output.report import shortfalls, status
-from quorum_md.phases._planning import rules
+from quorum_md.phases.execution import workflow
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
+from quorum_md.phases.output.report import shortfalls, status
+from quorum_md.phases.planning import rules
 
 from .elements import make_element
 from .material import make_material

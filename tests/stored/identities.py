@@ -2,8 +2,7 @@
 
     python tests/stored/identities.py VERSION
 
-For an earlier version, put its folder `driver` into PYTHONPATH. No dynamics are run. Inputs may be
-added here, but not changed.
+No dynamics are run. Inputs may be added here, but not changed.
 """
 
 import contextlib
@@ -19,13 +18,10 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 
 from quorum_md.errors import QuorumError
+from quorum_md.phases.sampling.potential import read_potential
+from quorum_md.phases.search.search import read_system
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.prepare import make_ready
-
-try:
-    from quorum_md.phases._search.search import read_system
-except ImportError:  # up to 0.6.0
-    from quorum_md.phases._system import read_system
 
 RECORDED = Path(__file__).resolve().parent / "identities"
 LJ = "pair_style lj/cut 6\npair_coeff * * 0.3 2.4\npair_modify shift yes\n"
@@ -193,16 +189,7 @@ def identity_of(name):
     if name.startswith("pin_"):
         return json.loads(json.dumps(make_ready(read_pin(f"{name}.toml")).fixed))
     system = read_system(f"{name}.toml")
-    if hasattr(system, "fixed"):
-        try:
-            from quorum_md.phases._sampling.potential import read_potential
-        except ImportError:  # up to 0.6.0
-            from quorum_md.phases._runs.potential import read_potential
-
-        return {x.name: system.fixed(read_potential(system.file), x) for x in system.phases}
-    from quorum_md.phases._potential import read_potential  # 0.2.0
-
-    return {x.name: read_potential(system.file).fixed(system.file, x) for x in system.phases}
+    return {x.name: system.fixed(read_potential(system.file), x) for x in system.phases}
 
 
 def main(version):

@@ -28,8 +28,7 @@ sys.path += [str(HERE), str(HERE.parent)]
 from test_stored import FIT, KINDS, LEARNING_TRIALS, VERIFY, change, copy_of, read  # noqa: E402
 
 from ipi_tools import run  # noqa: E402
-from quorum_md._io import files  # noqa: E402
-from quorum_md._processes import native  # noqa: E402
+from quorum_md.base import files, native  # noqa: E402
 from quorum_md.swaps import SwapMonteCarlo  # noqa: E402
 
 INPUTS = "4b1093a"  # the version whose input files are used again
@@ -129,7 +128,7 @@ def forget_places(folder):
         content = temporary.sub(lambda found: b"/gone".ljust(len(found[0]), b"_"), content)
         if content != before:
             is_sealed = files.check_seal(path)
-            path.write_bytes(content[: -len(files._SEAL) - 65] if is_sealed else content)
+            path.write_bytes(content[: -len(files.SEAL) - 65] if is_sealed else content)
             if is_sealed:
                 files.seal(path)
             elif path.suffix == ".json" and "has_checksum" in (stored := json.loads(content)):

@@ -12,7 +12,6 @@ import shutil
 import sys
 import tempfile
 from contextlib import chdir
-from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -30,12 +29,11 @@ from test_stored_workflows import PHASES, results_of, undo_corrections, unpacked
 
 from made_up_slurm import MadeUpSlurm
 from quorum_md import Diagram
-from quorum_md._active_learning.committee import MELT_SIZES
-from quorum_md._compat.moved import _load_calculator
-from quorum_md._from_dft.result.verified import VerifiedDiagram
 from quorum_md.cli import main
+from quorum_md.learning.common.committee import MELT_SIZES
+from quorum_md.learning.diagrams.verified import VerifiedDiagram
 from quorum_md.phases import analyse
-from quorum_md.verification import _cells, _frames
+from quorum_md.verification import cells, frames
 
 LABEL = '''"""EMT with the free energy of hot electrons and an error of its k-points."""
 from pathlib import Path
@@ -102,8 +100,8 @@ def store_queue():
         chdir("finished"),
         patch.dict(os.environ, PATH=slurm.path),
         patch.dict(MELT_SIZES, SMALL_MODEL),
-        patch.object(_cells, "_STRIDE", SPARSE_STRIDE),
-        patch.object(_frames, "_FEWEST_FRAMES", 1),
+        patch.object(cells, "_STRIDE", SPARSE_STRIDE),
+        patch.object(frames, "_FEWEST_FRAMES", 1),
         patch.object(VerifiedDiagram, "fault_of_fit", fail_first_diagram),
     ):
         Path("label.py").write_text(LABEL)
@@ -159,7 +157,7 @@ def store_diagrams():
 
 
 def store_pickles():
-    things = {"calculator": partial(_load_calculator, "nbmotaw3")}
+    things = {}
     with unpack_workflow("phases_melting_range"):
         diagram = analyse("phases.toml")
         things["diagram"] = diagram

@@ -44,7 +44,7 @@ from water_like import bonds_of, water
 # the command, whose loop of `learn` ends its pinning after two parts
 MAIN = """import sys
 from quorum_md.cli import main
-from quorum_md.learning._goals import melting_point
+from quorum_md.learning.averages.goals import melting_point
 melting_point._MOST_PARTS = 1
 sys.exit(main())
 """

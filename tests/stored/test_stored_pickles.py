@@ -16,8 +16,8 @@ import pytest
 from make_pickles import describe, list_results
 
 from quorum_md import Diagram, average
-from quorum_md._compat.pickles import Restorable
-from quorum_md.analysis._reports import as_json
+from quorum_md.analysis.reports import as_json
+from quorum_md.migrations.pickles import Restorable
 from quorum_md.runs.run import Run
 
 HERE = Path(__file__).parent
@@ -141,3 +141,16 @@ def test_the_state_of_a_doubt_opens_under_its_released_module():
     """`analyse` of 0.6.0 puts it into a diagram; one that is loaded from JSON has plain tuples."""
     state = pickle.loads(b"cquorum_md.phases._grid\nState\n(F900.0\nF0.0\nF0.5\ntR.")
     assert (state.temperature_K, state.fraction) == (900, 0.5)
+
+
+@pytest.mark.parametrize("place", (HERE / "pickled_names.txt").read_text().split())
+def test_every_class_that_a_stored_result_may_hold_is_found(place):
+    """If this fails after a move, give the name a row in data/moved_names.txt."""
+    module, _, name = place.partition(":")
+    found = pickle.loads(f"c{module}\n{name}\n.".encode())
+    assert callable(found) and found.__module__.startswith("quorum_md.")
+
+
+def test_a_former_module_offers_nothing_but_its_pickled_names():
+    with pytest.raises(ImportError):
+        from quorum_md._io.tables import read_rows  # noqa: F401

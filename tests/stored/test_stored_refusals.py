@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 from test_stored_workflows import unpacked
 
-from quorum_md._material.probe import read_probed_frame
 from quorum_md.cli import main
-from quorum_md.lammps import _types
+from quorum_md.lammps import atom_types
+from quorum_md.lammps.box_probe import read_probed_frame
 from quorum_md.lammps.plugin import build
 from quorum_md.phases import analyse
-from quorum_md.phases._sampling import checks
-from quorum_md.pinning import _probe
+from quorum_md.phases.sampling import checks
+from quorum_md.pinning import probe
 
 HERE = Path(__file__).parent
 # script, keys of [potential] and of the crystal, and words of the refusal
@@ -99,8 +99,8 @@ def test_only_a_new_folder_is_refused(command, tables, fault, tmp_path, monkeypa
     assert words in capsys.readouterr().err
     shutil.rmtree(command.split()[0], ignore_errors=True)
     with monkeypatch.context() as former:  # releases up to 0.5.0 had neither check, nor a probe
-        former.setattr(_types, "describe_wrong_order", lambda *_: "")
-        for module in checks, _probe:
+        former.setattr(atom_types, "describe_wrong_order", lambda *_: "")
+        for module in checks, probe:
             former.setattr(module, "describe_net_charge", lambda *_: "")
         assert main(command.split()) == 0
     for path in Path().rglob("probe.json"):

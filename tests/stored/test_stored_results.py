@@ -17,9 +17,9 @@ from test_stored_workflows import PHASES, analyse_as_released, results_in, resul
 
 from made_up_slurm import MadeUpSlurm
 from quorum_md import Diagram, UnfinishedError, phase_diagram
-from quorum_md.analysis._reports import as_json
+from quorum_md.analysis.reports import as_json
 from quorum_md.cli import main
-from quorum_md.verification import _cells, _frames
+from quorum_md.verification import cells, frames
 
 HERE = Path(__file__).parent
 SPARSE_STRIDE = 250  # between the frames of stored small cells, to keep their archive small
@@ -137,8 +137,8 @@ def test_a_folder_of_phase_diagram_resumes(expected):
 
 @for_each_release("queue")
 def test_a_finished_folder_of_a_queue_keeps_its_values(expected, monkeypatch):
-    monkeypatch.setattr(_cells, "_STRIDE", SPARSE_STRIDE)
-    monkeypatch.setattr(_frames, "_FEWEST_FRAMES", 1)
+    monkeypatch.setattr(cells, "_STRIDE", SPARSE_STRIDE)
+    monkeypatch.setattr(frames, "_FEWEST_FRAMES", 1)
     monkeypatch.chdir("finished")
     check_results(results_of(PHASES[0]), expected)
 
@@ -148,8 +148,8 @@ def test_a_finished_folder_of_a_queue_keeps_its_values(expected, monkeypatch):
 def test_submitted_jobs_are_collected(expected, monkeypatch):
     slurm = MadeUpSlurm("slurm")
     monkeypatch.setenv("PATH", slurm.path)
-    monkeypatch.setattr(_cells, "_STRIDE", SPARSE_STRIDE)
-    monkeypatch.setattr(_frames, "_FEWEST_FRAMES", 1)
+    monkeypatch.setattr(cells, "_STRIDE", SPARSE_STRIDE)
+    monkeypatch.setattr(frames, "_FEWEST_FRAMES", 1)
     monkeypatch.chdir("submitted")
     for number in sorted(Path("phases/queued.txt").read_text().split()):
         (printed,) = (

@@ -15,26 +15,26 @@ import pytest
 
 from ipi_tools import finish, run, start
 from quorum_md import Diagram
-from quorum_md._from_dft._inner import diagram_report
-from quorum_md._io.model_notes import notes_in, targets_in
-from quorum_md.analysis._reports import as_json
+from quorum_md.analysis.reports import as_json
 from quorum_md.averages import equilibration, reweighting
 from quorum_md.averages import free_energy as melting
+from quorum_md.base.model_notes import notes_in, targets_in
 from quorum_md.cli import main
-from quorum_md.diagram._boundaries import compositions
-from quorum_md.diagram._output.selection import collect_numbers
+from quorum_md.diagram.boundaries import compositions
+from quorum_md.diagram.output.selection import collect_numbers
 from quorum_md.lammps.plugin import build
+from quorum_md.learning.diagrams import report
 from quorum_md.models import load_potential
 from quorum_md.models.load import output_named
 from quorum_md.phases import analyse
-from quorum_md.phases._blocks import reference
-from quorum_md.phases._fit import free_energy, measurements, members, phase_runs, phonons, shells
-from quorum_md.phases._fit.link import estimate
-from quorum_md.phases._inner import PhaseRuns
-from quorum_md.runs import _assembly
+from quorum_md.phases.blocks import reference
+from quorum_md.phases.fit import free_energy, measurements, members, phase_runs, phonons, shells
+from quorum_md.phases.fit.link import estimate
+from quorum_md.phases.fit.phase_runs import PhaseRuns
+from quorum_md.runs import assembly
 from quorum_md.units import thermal_energy_eV
-from quorum_md.verification import _finite_size, _results, _shifts
-from quorum_md.verification._difference import Difference
+from quorum_md.verification import results, shifts
+from quorum_md.verification.difference import Difference
 
 ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
@@ -123,7 +123,7 @@ def read_progress():
     """The search and the rounds of a phases.toml with [dft], as the loop reads them."""
     if not Path("phases/diagram.json").exists():
         return {}
-    loop = diagram_report.opened("phases.toml")
+    loop = report.opened("phases.toml")
     found = {f"crystal {x.name}": x.enthalpy_eV for x in loop.search.chosen}
     for number, entry in enumerate(loop.state.rounds, 1):
         found[f"round {number}"] = [x.force_part for x in entry.fits.values()]
@@ -263,9 +263,9 @@ def analyse_as_0_6_0(monkeypatch):
     monkeypatch.setattr(estimate, "measure_members", measure_members)
     monkeypatch.setattr(free_energy, "add_members", add_members)
     monkeypatch.setattr(melting, "_fit_lines", lambda *_: None)
-    monkeypatch.setattr(_assembly, "_count_outlying_start", lambda _: 0)
+    monkeypatch.setattr(assembly, "count_outlying_start", lambda _: 0)
     monkeypatch.setattr(equilibration, "_measure_early_scatter", lambda *_: 1.0)
-    monkeypatch.setattr(reweighting, "_allow_for_drift", lambda _, drift: (0.0, drift))
+    monkeypatch.setattr(reweighting, "allow_for_drift", lambda _, drift: (0.0, drift))
     monkeypatch.setattr(reweighting, "widen_skewed_noise", lambda _, noise, __: noise)
 
 
@@ -281,7 +281,7 @@ def analyse_as_0_5_0(monkeypatch):
     monkeypatch.setattr(free_energy, "_count_rates_along_x", lambda _: None)
     monkeypatch.setattr(free_energy, "_level_curvature", lambda *_: 1.0)
     monkeypatch.setattr(free_energy, "_DIP_KT", (0.0,))
-    monkeypatch.setattr(reference, "_FLUID_EXCESS_KT", reference._PUBLISHED_EXCESS_KT)
+    monkeypatch.setattr(reference, "_FLUID_EXCESS_KT", reference.PUBLISHED_EXCESS_KT)
     monkeypatch.setattr(
         phase_runs, "compute_shell_term_kT", lambda x, _: shells.compute_shell_term_kT(x)
     )
@@ -302,9 +302,9 @@ def analyse_as_0_4_0(monkeypatch):
     monkeypatch.setattr(measurements, "_estimate_biases_kT", lambda x: (x**2 - 0.04).clip(0) / 10)
     monkeypatch.setattr(PhaseRuns, "measure_shell_term_kT", lambda *_: 0.0)
     monkeypatch.setattr(Difference, "distance", property(lambda self: self.force_error))
-    monkeypatch.setattr(_shifts, "_ORDER_AFTER", 0.0)
-    monkeypatch.setattr(_results, "MOST_DISTANCE", 0.2)
-    monkeypatch.setattr(_results, "_DISTANCE_INVALID", 0.35)
+    monkeypatch.setattr(shifts, "_ORDER_AFTER", 0.0)
+    monkeypatch.setattr(results, "MOST_DISTANCE", 0.2)
+    monkeypatch.setattr(results, "_DISTANCE_INVALID", 0.35)
 
 
 def undo_corrections(monkeypatch):
@@ -315,8 +315,8 @@ def undo_corrections(monkeypatch):
     """
     monkeypatch.setattr(free_energy, "_shrink_with_fractions", lambda _: 1.0)
     monkeypatch.setattr(measurements, "_GAS_BIAS", 0.0)
-    monkeypatch.setattr(_finite_size, "_RESIDUAL_PART", 0.0)
-    monkeypatch.setattr(_finite_size, "_SECOND_ORDER_PART", 0.0)
+    monkeypatch.setattr(shifts, "_RESIDUAL_PART", 0.0)
+    monkeypatch.setattr(shifts, "_SECOND_ORDER_PART", 0.0)
     monkeypatch.setattr(PhaseRuns, "_compute_composition_term_eV", lambda *_: 0.0)
 
 

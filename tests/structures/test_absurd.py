@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from quorum_md._dft.code import Code
-from quorum_md._dft.labeller import Labeller
-from quorum_md._dft.reference import Reference
-from quorum_md._dft.store import NAME, Store
-from quorum_md.structures._absurd import find_absurd_labels
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.labeller import Labeller
+from quorum_md.models.dft.reference import Reference
+from quorum_md.models.dft.store import NAME, Store
+from quorum_md.structures.absurd_labels import find_absurd_labels
 from quorum_md.structures.consistency import check_label_units
 from quorum_md.structures.read import read_frames
 

@@ -3,9 +3,9 @@
 import ase.io
 import pytest
 
-from quorum_md._material.symmetry import symmetry_of
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.read import _read_sites, read_frames
+from quorum_md.structures.read import read_frames, read_sites
+from quorum_md.structures.symmetry import symmetry_of
 
 CUBE, HEXAGONAL = (5.4, 5.4, 5.4, 90, 90, 90), (3.2, 3.2, 5.2, 90, 90, 120)
 SILICON = "_chemical_formula_sum Si\n_cell_formula_units_Z 8"
@@ -107,5 +107,5 @@ def test_rounded_shares_fill_one_site(read, tmp_path):
     elements = "Al Co Cr Cu Fe Ni".split()
     with pytest.raises(QuorumError):  # it is no single structure
         read("Fm-3m", "\n".join(f"{x} 0 0 0 0.17" for x in elements), column="occupancy")
-    (atoms,) = _read_sites(tmp_path / "a.cif", "-1", True)
+    (atoms,) = read_sites(tmp_path / "a.cif", "-1", True)
     assert atoms.info["occupancy"]["0"] == pytest.approx(dict.fromkeys(elements, 1 / 6))

@@ -13,9 +13,8 @@ from label_tools import assert_same_labels, changed, copper
 from output_tools import aims, cp2k, outcar_head, outcar_step, pw, vasprun
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures._convergence import check_newest_output
-from quorum_md.structures._dft_outputs import check_calculation, failure_of, has_result
-from quorum_md.structures._dft_settings import mixed_settings
+from quorum_md.structures.dft_outputs import check_calculation, failure_of, has_result
+from quorum_md.structures.dft_steps import check_newest_output, mixed_settings
 from quorum_md.structures.labels import take_results
 from quorum_md.structures.read import read_frames
 from quorum_md.units import EV_A3_GPA

@@ -14,7 +14,7 @@ from ase.calculators.emt import EMT
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.consistency import _work, check_label_units
+from quorum_md.structures.consistency import check_label_units, work
 from quorum_md.structures.labels import groups_of, take_results
 from quorum_md.structures.read import read_frames
 
@@ -281,10 +281,10 @@ def test_far_displacements_at_a_small_strain_do_not_reverse_the_stress():
         atoms.calc = EMT()
         atoms.get_stress()
         frames.append(atoms)
-    assert not any(_work(*pair) for pair in pairwise(frames))
+    assert not any(work(*pair) for pair in pairwise(frames))
     strained = frames[0].copy()
     strained.set_cell(1.012 * strained.cell, scale_atoms=True)
     strained.calc = EMT()
     strained.get_stress()
-    _, given_eV, implied_eV, *_ = _work(frames[0], strained)
+    _, given_eV, implied_eV, *_ = work(frames[0], strained)
     assert given_eV == pytest.approx(implied_eV, rel=0.1)

@@ -11,11 +11,11 @@ from ase.build import bulk
 
 from label_tools import OF_VASP, assert_same_labels, changed, copper
 from quorum_md.errors import QuorumError
-from quorum_md.structures._lengths import length_mistake, usual_distance
-from quorum_md.structures._outliers import outliers
-from quorum_md.structures._short_fit import _Terms
 from quorum_md.structures.labels import take_results
+from quorum_md.structures.lengths import length_mistake, usual_distance
+from quorum_md.structures.outliers import outliers
 from quorum_md.structures.read import read_frames
+from quorum_md.structures.short_fit import Terms
 from quorum_md.units import BOHR_A, EV_A3_GPA
 
 OLD_AND_NEW = ["old"] * 32 + ["new"] * 16
@@ -36,7 +36,7 @@ def test_forces_and_virial_of_the_terms_are_derivatives_of_their_energies():
     atoms = bulk("Cu", a=3.7, cubic=True)
     atoms.numbers[:2] = 79, 47
     atoms.rattle(0.15, seed=1)
-    terms, chosen = _Terms(np.array([29, 47, 79]), 2.5), np.array([2, 0])
+    terms, chosen = Terms(np.array([29, 47, 79]), 2.5), np.array([2, 0])
     _, virial, forces = terms.of(atoms, chosen)
     strain = np.array([[1.0, 2, 3], [2, 4, 5], [3, 5, 6]])
     moved = np.zeros((4, 3))

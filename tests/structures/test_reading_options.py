@@ -9,7 +9,7 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from quorum_md.analysis._trajectories import along_trajectories
+from quorum_md.analysis.trajectories import along_trajectories
 from quorum_md.cli import main, parser_of
 from quorum_md.cli.structures import unsaid
 from quorum_md.errors import QuorumError, QuorumWarning

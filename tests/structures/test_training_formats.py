@@ -11,7 +11,7 @@ import pytest
 
 from label_tools import OF_VASP, assert_same_labels, changed, copper
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures._convergence import converged_steps
+from quorum_md.structures.dft_steps import converged_steps
 from quorum_md.structures.labels import groups_of, take_results
 from quorum_md.structures.read import read_frames
 from quorum_md.units import BOHR_A, EV_A3_GPA, HARTREE_EV

@@ -8,10 +8,10 @@ import pytest
 
 from quorum_md.errors import QuorumError
 from quorum_md.phases import run
-from quorum_md.phases._inner import read_fitted_diagram
-from quorum_md.tuning import _confirm
-from quorum_md.tuning._responses import Response, chosen_transition
-from quorum_md.tuning._targets import Target
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
+from quorum_md.tuning import workflow
+from quorum_md.tuning.responses import Response, chosen_transition
+from quorum_md.tuning.targets import Target
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 from made_up_phases import Alone, Model, diagram_of, use
@@ -31,10 +31,10 @@ def confirm(tmp_path, monkeypatch):
         old = chosen_transition(target, "phases.toml", diagram)
         response = Response(target.name, "phases.toml", old, target.value, 0, np.empty(0), "", old)
         use(monkeypatch, after)
-        monkeypatch.setattr(_confirm, "run_as_child", lambda path, *_: run(str(path), Alone()))
+        monkeypatch.setattr(workflow, "run_as_child", lambda path, *_: run(str(path), Alone()))
         (model := tmp_path / "tuned.pt").write_text("made up")
         path = tmp_path / "new" / "phases.toml"
-        return old, _confirm.confirmed(diagram, [response], model, path, 1, print)[0]
+        return old, workflow.confirmed(diagram, [response], model, path, 1, print)[0]
 
     return confirmed
 

@@ -3,12 +3,12 @@
 import numpy as np
 import pytest
 
-from quorum_md.averages._origin import Origin
-from quorum_md.averages._result import from_members
+from quorum_md.averages.origin import Origin
+from quorum_md.averages.result import from_members
 from quorum_md.tuning import Tuned
-from quorum_md.tuning._least_change import LeastChange
-from quorum_md.tuning._responses import derivatives_of_average
-from quorum_md.tuning._workflow import _corrected
+from quorum_md.tuning.least_change import LeastChange
+from quorum_md.tuning.responses import derivatives_of_average
+from quorum_md.tuning.workflow import corrected
 
 KT_EV, N_WEIGHTS = 0.5, 48
 MIXING = np.random.default_rng(0).normal(size=(N_WEIGHTS, N_WEIGHTS)) / N_WEIGHTS**0.5
@@ -99,5 +99,5 @@ def test_corrections_converge_for_a_response_that_is_not_linear():
         true_K = 1000 + 0.7 * asked[0] + 2e-4 * asked[0] ** 2
         tuned = Tuned("T", 1300.0, 0.0, result(1000.0), 1000 + asked[0], 1.0, result(true_K))
         misses.append(abs(true_K - 1300))
-        asked = _corrected(asked, [tuned])
+        asked = corrected(asked, [tuned])
     assert misses[0] > 70 and misses[2] < 1 and tuned.is_reached

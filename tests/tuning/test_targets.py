@@ -8,14 +8,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorum_md.analysis._reports import as_json
-from quorum_md.averages._origin import Origin
-from quorum_md.averages._result import from_members
+from quorum_md.analysis.reports import as_json
+from quorum_md.averages.origin import Origin
+from quorum_md.averages.result import from_members
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.phases._inner import read_fitted_diagram
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
 from quorum_md.tuning import tune
-from quorum_md.tuning._responses import chosen_transition, split_part
-from quorum_md.tuning._targets import Target, read_targets
+from quorum_md.tuning.responses import chosen_transition, split_part
+from quorum_md.tuning.targets import Target, read_targets
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 from made_up_phases import Model, diagram_of, use

@@ -14,11 +14,11 @@ from mpi4py import MPI
 import quorum_md
 from described_keys import undescribed
 from lammps_tools import run_lammps
-from quorum_md._io.model_notes import notes_in, targets_in
+from quorum_md.base.model_notes import notes_in, targets_in
 from quorum_md.cli import main
 from quorum_md.models import load_potential
 from quorum_md.phases import run
-from quorum_md.tuning import _trial
+from quorum_md.tuning import trial
 
 SILICON = Path(__file__).parents[2] / "examples" / "11-from-dft" / "melting"
 SCRIPT = """\
@@ -152,7 +152,7 @@ def test_a_cold_crystal_is_tuned_without_ruining_the_melt(tmp_path, monkeypatch)
         return np.std([own.forces_eV_A - atoms.get_forces() for own, atoms in pairs])
 
     assert error_eV_A() < 0.14  # from 0.130
-    monkeypatch.setattr(_trial, "heated", lambda *_: [])
+    monkeypatch.setattr(trial, "heated", lambda *_: [])
     assert error_eV_A() > 0.16
 
 

@@ -11,8 +11,8 @@ from mpi4py import MPI  # noqa: F401  # LAMMPS needs its library
 import lammps
 from quorum_md import verify
 from quorum_md.units import thermal_energy_eV
-from quorum_md.verification._difference import Forces, Point, difference_of
-from quorum_md.verification._shifts import shift_of_free_energy
+from quorum_md.verification.difference import Forces, Point, difference_of
+from quorum_md.verification.shifts import shift_of_free_energy
 
 SCRIPT = """\
 units metal

@@ -10,34 +10,33 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from argon_tools import POTENTIAL, argon
 from quorum_md import load_runs
-from quorum_md._io.files import write_json
-from quorum_md._material.potential import ForceField, PotentialTable, force_field_of_model
+from quorum_md.base.files import write_json
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps.plugin import build
+from quorum_md.lammps.potential import ForceField, PotentialTable, force_field_of_model
 from quorum_md.models.potential import find_model
 from quorum_md.neighbours import NeighborList
-from quorum_md.verification import _cells, verify_transitions
-from quorum_md.verification._difference import Forces, Point, difference_of
-from quorum_md.verification._finite_size import estimate_size_error_eV
-from quorum_md.verification._reference_terms import write_notes
-from quorum_md.verification._results import notes_on
-from quorum_md.verification._shifts import shift_of_free_energy
-from quorum_md.verification._small_run import per_atom
+from quorum_md.verification import cells, verify_transitions
+from quorum_md.verification.difference import Forces, Point, difference_of
+from quorum_md.verification.reference_terms import write_notes
+from quorum_md.verification.results import notes_on
+from quorum_md.verification.shifts import estimate_size_error_eV, shift_of_free_energy
+from quorum_md.verification.small_run import per_atom
 
 # The reference has a further pair energy near half the edge of the small cell.
 BUMP_EV, BUMP_A, BUMP_WIDTH_A = 2e-4, 6.2, 0.45
 
 
 def make_melt(folder, repeats=2, **more):
-    atoms = _cells.with_volume(bulk("Ar", cubic=True) * repeats, 46.0, True)
-    return _cells.Cell("melt", folder / "run", atoms, "volume", 110, 0.0915, 300, -1.0, **more)
+    atoms = cells.with_volume(bulk("Ar", cubic=True) * repeats, 46.0, True)
+    return cells.Cell("melt", folder / "run", atoms, "volume", 110, 0.0915, 300, -1.0, **more)
 
 
 def run_cell(cell):
     cell.stem.parent.mkdir(exist_ok=True)
     table = PotentialTable(script="-", elements=("Ar",))
     potential = ForceField(table, cell.stem.parent, (), POTENTIAL, {})
-    return _cells.sample_of(potential, cell, lambda _: None, _cells.MOST_RUNS)
+    return cells.sample_of(potential, cell, lambda _: None, cells.MOST_RUNS)
 
 
 def compute_bump(atoms):
@@ -97,7 +96,7 @@ def test_small_melts_give_the_shift_of_the_bulk_over_seeds(tmp_path):
 def test_a_harmonic_crystal_gets_the_modes_that_its_small_cell_lacks(tmp_path):
     """ΔV = 0.03 V raises each mode by ln(1.03) kT/2. Eight atoms lack an eighth of the modes."""
     atoms = bulk("Ar", a=5.3, cubic=True)
-    cell = _cells.Cell("fcc", tmp_path / "run", atoms * (1, 1, 2), "fixed", 2, 0, 0, np.inf)
+    cell = cells.Cell("fcc", tmp_path / "run", atoms * (1, 1, 2), "fixed", 2, 0, 0, np.inf)
     sample = add_results(run_cell(cell), depth=1.03, bump=0.0)
     shift_eV, error_eV = measure_shift_eV(sample)
     atoms.calc = argon()
@@ -110,19 +109,19 @@ def test_a_harmonic_crystal_gets_the_modes_that_its_small_cell_lacks(tmp_path):
 def test_a_supercell_has_the_composition_and_the_sublattices_of_its_cell(tmp_path):
     atoms = bulk("NiAl", "cesiumchloride", a=2.9) * (1, 2, 4)
     cell = make_melt(tmp_path)._replace(atoms=atoms, sublattices=atoms.numbers)
-    supercell = _cells.make_supercell(cell)
+    supercell = cells.make_supercell(cell)
     assert supercell.atoms.cell.lengths() == pytest.approx([4 * 2.9] * 3)
     assert supercell.n_copies == 8 and (supercell.sublattices == supercell.atoms.numbers).all()
 
 
 def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, monkeypatch):
-    monkeypatch.setattr(_cells, "_N_RUNS", 1)
+    monkeypatch.setattr(cells, "_N_RUNS", 1)
     stored = make_melt(tmp_path, runs_supercell=False)
     sample = add_results(run_cell(stored))
     assert not [*tmp_path.glob("supercell*")]
     assert "size is not corrected" in write_notes([sample])[0]
     with monkeypatch.context() as patch, pytest.warns(QuorumWarning, match="left out: no lmp"):
-        patch.setattr(_cells.PlainRun, "run", Mock(side_effect=QuorumError("no lmp")))
+        patch.setattr(cells.PlainRun, "run", Mock(side_effect=QuorumError("no lmp")))
         assert run_cell(make_melt(tmp_path)).supercell is None
     (tmp_path / "supercell-run-01.log").write_text("LAMMPS")  # as after a kill
     run_cell(make_melt(tmp_path))
@@ -134,17 +133,17 @@ def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, mo
 
 def test_a_larger_melt_may_lack_less_heat_and_a_missing_dump_is_named(tmp_path, monkeypatch):
     """It lacks 0.8 of the margin of a small melt, as if it were partly frozen."""
-    monkeypatch.setattr(_cells, "_N_RUNS", 1)
+    monkeypatch.setattr(cells, "_N_RUNS", 1)
     cell = make_melt(tmp_path, 3, runs_supercell=False)
-    _cells.kept_temperature(tmp_path, "argon", 110)
+    cells.kept_temperature(tmp_path, "argon", 110)
     assert run_cell(cell._replace(limit_eV=-1.0, margin_eV=1.0)).n_atoms == 108
     frozen = cell._replace(limit_eV=-0.2, margin_eV=1.0)
     (run,) = load_runs(tmp_path / "run-01.log", discard=0)
-    assert not _cells._has_held(frozen, run, tmp_path / "run-01.dump")
-    stored = _cells.read_cells(tmp_path / _cells.CELLS) | {"version": 2}
+    assert not cells.has_held(frozen, run, tmp_path / "run-01.dump")
+    stored = cells.read_cells(tmp_path / cells.CELLS) | {"version": 2}
     del stored["narrows_margin"]
-    write_json(tmp_path / _cells.CELLS, stored)
-    assert _cells._has_held(frozen, run, tmp_path / "run-01.dump")  # it may have single points
+    write_json(tmp_path / cells.CELLS, stored)
+    assert cells.has_held(frozen, run, tmp_path / "run-01.dump")  # it may have single points
     (tmp_path / "run-01.dump").unlink()
     with pytest.raises(QuorumError, match="run-01.dump: is missing; .* remove run-01.log"):
         run_cell(cell)
@@ -152,7 +151,7 @@ def test_a_larger_melt_may_lack_less_heat_and_a_missing_dump_is_named(tmp_path, 
 
 def test_results_for_another_pressure_are_refused_before_any_run(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    _cells.kept_temperature(tmp_path / "verify/cells-32/state/bcc", "", 900, pressure_GPa=0.0)
+    cells.kept_temperature(tmp_path / "verify/cells-32/state/bcc", "", 900, pressure_GPa=0.0)
     (tmp_path / "phases.toml").write_text(
         '[potential]\nmodel = "nbmotaw"\n[state]\ntemperatures_K = 900\npressure_GPa = 5\n'
         '[phases]\nbcc = { structure = "bcc", formula = "Mo" }\n'
@@ -181,13 +180,13 @@ def test_a_fit_does_not_extrapolate_to_a_rare_frame():
 
 @pytest.mark.slow
 def test_the_supercell_of_a_committee_swaps_its_atoms(tmp_path, monkeypatch):
-    monkeypatch.setattr(_cells, "_N_RUNS", 2)
+    monkeypatch.setattr(cells, "_N_RUNS", 2)
     build()
     potential = force_field_of_model(find_model("hea25"), tmp_path, ["Nb", "Mo"], 5.0)
     atoms = bulk("Nb", a=3.24, cubic=True) * 3
     atoms.symbols[:27] = "Mo"
-    cell = _cells.Cell("bcc", tmp_path / "run", atoms, "volume", 1200, 0, 0, np.inf, ("Nb", "Mo"))
-    sample = _cells.sample_of(potential, cell, lambda _: None, 2)
+    cell = cells.Cell("bcc", tmp_path / "run", atoms, "volume", 1200, 0, 0, np.inf, ("Nb", "Mo"))
+    sample = cells.sample_of(potential, cell, lambda _: None, 2)
     assert "quorum/swap" in (tmp_path / "supercell-run-01.in").read_text()
     first, *_, last = sample.supercell.frames.structures
     assert (
@@ -200,14 +199,14 @@ def test_the_supercell_of_a_committee_swaps_its_atoms(tmp_path, monkeypatch):
 def test_stored_runs_of_a_melt_stay_chosen_if_its_limit_moves_a_little(tmp_path, monkeypatch):
     """Further steps of the free energies move the limit; other runs would need new DFT."""
     lowest_eV = [0.3, -0.02, 0.01, -0.5, 0.2]  # the limit was 0
-    monkeypatch.setattr(_cells, "_N_RUNS", 3)
-    monkeypatch.setattr(_cells, "_read_enthalpies_eV", lambda _, run: np.full(120, run))
-    _cells.kept_temperature(tmp_path, "argon", 110)
+    monkeypatch.setattr(cells, "_N_RUNS", 3)
+    monkeypatch.setattr(cells, "_read_enthalpies_eV", lambda _, run: np.full(120, run))
+    cells.kept_temperature(tmp_path, "argon", 110)
 
     def list_kept(limit_eV, runs):
         cell = make_melt(tmp_path)._replace(limit_eV=limit_eV, margin_eV=1.0)
-        cell = _cells._keep_choice_of_runs(cell, runs)
-        return [x for x in runs if _cells._has_held(cell, x, tmp_path / "run.dump")]
+        cell = cells.keep_choice_of_runs(cell, runs)
+        return [x for x in runs if cells.has_held(cell, x, tmp_path / "run.dump")]
 
     for limit_eV in (-0.05, 0.0, 0.05):
         assert list_kept(limit_eV, lowest_eV) == [0.3, 0.01, 0.2]

@@ -8,7 +8,7 @@ import pytest
 from argon_tools import SCRIPT, argon
 from lammps_tools import run_lammps
 from quorum_md import load_runs, verify
-from quorum_md.verification._other_states import Ladder, _read_outcomes
+from quorum_md.verification.other_states import Ladder, read_outcomes
 
 COLDER = """fix move all nph iso 0 0 2.0 ptemp 40 pchain 1
 fix bath all langevin 40 40 0.5 2 zero yes
@@ -59,4 +59,4 @@ def test_a_correction_that_is_added_to_the_run_counts_too(tmp_path):
     assert not [*tmp_path.glob("runs/log.one.*")]
     cold, hot = sorted(read_states("both"), key=lambda x: x.temperature_K)
     refitted = replace(hot, table=replace(hot.table, models={"0123": "refitted.pt"}))
-    assert [len([*_read_outcomes([Ladder(cold, [x])])]) for x in (hot, refitted)] == [1, 0]
+    assert [len([*read_outcomes([Ladder(cold, [x])])]) for x in (hot, refitted)] == [1, 0]

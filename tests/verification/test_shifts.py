@@ -6,10 +6,9 @@ from ase import Atoms
 from ase.build import bulk
 
 from exact_series import assert_unit_normal
-from quorum_md.verification._difference import Difference
-from quorum_md.verification._features import Features
-from quorum_md.verification._frames import RunFrames
-from quorum_md.verification._shifts import shift_of_average, shift_of_free_energy
+from quorum_md.verification.difference import Difference, Features
+from quorum_md.verification.frames import RunFrames
+from quorum_md.verification.shifts import shift_of_average, shift_of_free_energy
 
 KT, N_FRAMES, N_SEEDS = 0.1, 600, 150
 # The model is kT/2 (x² + y²). DFT adds a force kT (F_X x + F_Y y), which moves ⟨x⟩ to −F_X, leaves

@@ -16,11 +16,11 @@ from argon_tools import KELVIN, argon, run_argon, write_python
 from quorum_md import QuorumError, combine, load_runs, verify
 from quorum_md.cli import main
 from quorum_md.figures import new_panels, style
-from quorum_md.learning.calculate import calculate
+from quorum_md.models.dft.calculate import calculate
 from quorum_md.structures.labels import digest_of
 from quorum_md.units import thermal_energy_eV
-from quorum_md.verification import _averages, frames_to_verify
-from quorum_md.verification._figure import _draw_fit
+from quorum_md.verification import averages, frames_to_verify
+from quorum_md.verification.output import draw_fit
 
 LENGTH = 1.005  # of DFT's argon; at 0 bar its volume is larger by the cube, its energy the same
 RUN = "log.small", "--trajectory", "small.dump"
@@ -202,7 +202,7 @@ def test_the_numbers_below_the_fit_do_not_overlap(scale):
     with style():
         figure, panels = new_panels(3)
         verification = SimpleNamespace(_differences={"run": difference}, _lines=(), _phases={})
-        _draw_fit(panels[-1], verification)
+        draw_fit(panels[-1], verification)
         figure.canvas.draw()
         boxes = [label.get_window_extent() for label in panels[-1].get_xticklabels()]
     assert len(boxes) >= 3 and all(b.x0 - a.x1 > 2 for a, b in pairwise(boxes))
@@ -314,9 +314,9 @@ def test_extremes_serve_their_own_observable_only(here):
 
 
 def test_frames_of_the_training_data_are_refused(here, monkeypatch):
-    done, real = ase.io.read("done.extxyz", ":"), _averages.driving_model
+    done, real = ase.io.read("done.extxyz", ":"), averages.driving_model
     seen = frozenset([digest_of(done[2])])
-    monkeypatch.setattr(_averages, "driving_model", lambda *x: real(*x)._replace(fitted_to=seen))
+    monkeypatch.setattr(averages, "driving_model", lambda *x: real(*x)._replace(fitted_to=seen))
     with pytest.raises(QuorumError, match=f"fitted to the frame at step {done[2].info['step']}"):
         verify("log.small", "vol", done, **OF_SMALL)
     assert seen.isdisjoint(map(digest_of, frames_to_verify("log.small", "vol", **OF_SMALL)))

@@ -11,7 +11,7 @@ from ase.calculators.calculator import Calculator
 
 from quorum_md import QuorumError, verify
 from quorum_md.cli import main
-from quorum_md.learning.calculate import calculate
+from quorum_md.models.dft.calculate import calculate
 from quorum_md.units import thermal_energy_eV
 from quorum_md.verification import frames_to_verify
 

@@ -8,12 +8,12 @@ from ase.io import read
 from argon_tools import argon, run_argon
 from output_tools import pw
 from quorum_md import QuorumError, verify
-from quorum_md._dft.calculate import calculate
-from quorum_md._dft.inputs import name_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
+from quorum_md.models.dft.calculate import calculate
+from quorum_md.models.dft.inputs import name_of
 from quorum_md.verification import frames_to_verify
-from quorum_md.verification._files import _as_words
+from quorum_md.verification.files import as_words
 
 ESPRESSO = """from ase.calculators.espresso import Espresso, EspressoProfile
 def calculator(atoms):
@@ -112,8 +112,8 @@ def test_no_forces_are_blamed_that_were_not_compared(run):
 
 
 def test_many_files_become_a_pattern(outputs):
-    assert _as_words([*map(str, outputs)]) == "dft/*/pw.out"
-    assert _as_words([*map(str, outputs[1:])]).split() == [*map(str, outputs[1:])]
+    assert as_words([*map(str, outputs)]) == "dft/*/pw.out"
+    assert as_words([*map(str, outputs[1:])]).split() == [*map(str, outputs[1:])]
 
 
 @pytest.mark.slow

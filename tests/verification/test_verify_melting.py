@@ -10,13 +10,8 @@ from quorum_md import QuorumError
 from quorum_md.averages import melting_point
 from quorum_md.cli import main
 from quorum_md.pinning.jobs import JOB
-from quorum_md.verification import (
-    _cells,
-    _melting,
-    _pin_cells,
-    frames_of_both_phases,
-    verify_melting_point,
-)
+from quorum_md.verification import cells, frames_of_both_phases, verify_melting_point
+from quorum_md.verification import melting as verification_melting
 
 # Lengths grow too, so that the pressure is the same in reduced units.
 ENERGY, LENGTH, MELTING_K = 1.03, 1.03 ** (1 / 3), 95.0
@@ -46,13 +41,16 @@ def pinned(tmp_path_factory):
     (folder / "pin" / "solid").mkdir(parents=True)
     (folder / "pin" / "solid" / JOB).touch()
     melting = melting_point([MELTING_K - 3, MELTING_K + 3], [-3.4e-4, 3.4e-4], [1e-6] * 2, None)
-    bulks = {"crystal": _pin_cells._Bulk(42.1, -0.0276), "melt": _pin_cells._Bulk(46.8, -0.0172)}
+    bulks = {
+        "crystal": verification_melting.Bulk(42.1, -0.0276),
+        "melt": verification_melting.Bulk(46.8, -0.0172),
+    }
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
-        patch.setattr(_melting, "analyse", lambda _: SimpleNamespace(melting=melting))
-        patch.setattr(_pin_cells, "_bulk", lambda _, phase, __: bulks[phase])
-        patch.setattr(_cells, "_N_RUNS", 4)
-        patch.setattr(_melting, "MOST_RUNS", 5)
+        patch.setattr(verification_melting, "analyse", lambda _: SimpleNamespace(melting=melting))
+        patch.setattr(verification_melting, "_bulk", lambda _, phase, __: bulks[phase])
+        patch.setattr(cells, "_N_RUNS", 4)
+        patch.setattr(verification_melting, "MOST_RUNS", 5)
         yield folder
 
 

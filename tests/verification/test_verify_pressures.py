@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorum_md.verification._averages import _share_pressure
+from quorum_md.verification.averages import share_pressure
 
 
 @pytest.mark.parametrize(
@@ -18,4 +18,4 @@ from quorum_md.verification._averages import _share_pressure
     ],
 )
 def test_only_rounding_may_separate_the_pressures(pressures_bar, is_shared):
-    assert _share_pressure([SimpleNamespace(pressure_bar=x) for x in pressures_bar]) == is_shared
+    assert share_pressure([SimpleNamespace(pressure_bar=x) for x in pressures_bar]) == is_shared

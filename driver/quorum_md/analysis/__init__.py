@@ -4,12 +4,12 @@ This module has that of `quorum reweight` and `quorum combine`. The modules `sco
 `transport` and `free_energy` have that of the commands with these names.
 """
 
-from ._combine import combine
-from ._loading import load_runs
-from ._names import check_observable
-from ._reports import report_of
-from ._sections import Section, average, averages_of
-from ._transitions import Transition, locate
+from .combination import combine
+from .loading import load_runs
+from .names import check_observable
+from .reports import report_of
+from .sections import Section, average, averages_of
+from .transitions import Transition, locate
 
 __all__ = [
     "Section",

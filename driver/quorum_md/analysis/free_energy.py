@@ -5,15 +5,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._io.tables import PathLike
-from .._io.text import read_text
-from .._messages.reasons import Kind, Reason, doubted, overruled
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
+from ..base.reasons import Kind, Reason, doubted, overruled
+from ..base.tables import PathLike
+from ..base.text import read_text
 from ..errors import QuorumError
-from ..runs._departures import reason_of
+from ..runs.departures import reason_of
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
-from ._loading import load_runs
+from .loading import load_runs
 
 
 def free_energies_of(

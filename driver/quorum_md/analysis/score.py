@@ -13,18 +13,18 @@ import ase.io
 import numpy as np
 from ase import Atoms
 
-from .._io import files
-from .._io.tables import PathLike
-from .._messages.checks import at_least, expect
+from ..base import files
+from ..base.checks import at_least, expect
+from ..base.tables import PathLike
 from ..errors import QuorumError, progress
 from ..models import Potential, load_potential
 from ..models.load import load_quietly, output_named, output_of
 from ..observables import load_function
-from ..runs._ipi_masses import masses_beside
-from ..runs.extxyz import _ASSUMED, DRIVING, POTENTIALS, SCORED
+from ..runs.extxyz import ASSUMED, DRIVING, POTENTIALS, SCORED
+from ..runs.ipi.settings import masses_beside
 from ..structures.beside import facts_beside
 from ..structures.formats import STATE
-from ..structures.read import _read_as_written, iter_frames
+from ..structures.read import iter_frames, read_as_written
 from ..structures.scan import frame_format, scan
 from ..units import LAMMPS_UNITS
 
@@ -101,8 +101,8 @@ def score(
 
     n_frames, n_bytes = _count_scored(out, f" scored={mark}")
     if n_frames:
-        _check_same_start(out, next(_frames(source, reading or {})))
-    frames = islice(_frames(source, reading or {}), n_frames * stride, None, stride)
+        _check_same_start(out, next(read_steps_and_energies(source, reading or {})))
+    frames = islice(read_steps_and_energies(source, reading or {}), n_frames * stride, None, stride)
     bar = progress(None, str(source), "frames", done=n_frames)
     with closing(files.GrowingFile(out, n_bytes)) as file, bar:
         while batch := _next(frames, batch_size):
@@ -114,7 +114,7 @@ def score(
                 if energy is not None:
                     info[SCORED] = float(energy)
                     if driving is None and _OF_ENGINE not in atoms.info:
-                        info.update([_ASSUMED])
+                        info.update([ASSUMED])
                 elif driving == DRIVING:
                     raise QuorumError(
                         f"{source}: has no energy at step {info['step']}; give --driven-by mean, a "
@@ -138,7 +138,7 @@ def score(
 
 def _check_same_start(out: Path, first: Atoms) -> None:
     """Refuse to continue a file whose frames were read with other elements, units or cell."""
-    (stored,) = _read_as_written(out, "0")
+    (stored,) = read_as_written(out, "0")
     same = all(np.array_equal(getattr(stored, x), getattr(first, x)) for x in ("numbers", "pbc"))
     old_A, new_A = (np.vstack([atoms.cell, atoms.positions]) for atoms in (stored, first))
     if not (same and np.allclose(old_A, new_A, atol=1e-6)):
@@ -148,7 +148,7 @@ def _check_same_start(out: Path, first: Atoms) -> None:
 def _driving_in(out: Path) -> str:
     """`Scored.driving` of a file, some of which an earlier call may have written."""
     pairs = next(scan(out, lambda _: None)).header.pairs
-    return "unknown" if SCORED not in pairs else pairs.get(_ASSUMED[0], "known")
+    return "unknown" if SCORED not in pairs else pairs.get(ASSUMED[0], "known")
 
 
 def _property(name: str, potential: Potential, device: str, extensions: str | None) -> Any:
@@ -180,7 +180,7 @@ def _count_scored(out: Path, mark: str) -> tuple[int, int]:
     return done, end
 
 
-def _frames(source: Path, reading: Mapping[str, Any]) -> Iterator[Atoms]:
+def read_steps_and_energies(source: Path, reading: Mapping[str, Any]) -> Iterator[Atoms]:
     """Structures with the step in ``info``, and with the energy of the run where it is known."""
     first = next(scan(source, lambda _: None), None) if frame_format(source) == "xyz" else None
     if first is not None:

@@ -7,23 +7,18 @@ import numpy as np
 from ase import Atoms
 from numpy.typing import NDArray
 
-from .._io.tables import PathLike
-from ..arrays import Array
 from ..averages.reliability import frames_to_label
 from ..averages.timeseries import variance_of_mean
+from ..base.arrays import Array
+from ..base.tables import PathLike
 from ..errors import QuorumError
 from ..observables import Trajectory
 from ..runs.extxyz import MEMBERS
 from ..runs.pool import pooled
 from ..runs.run import Run
-from ..structures.read import _read_without_options
-from ._sections import as_runs, files_by_run, observables_of
-from ._trajectories import (
-    TrajectoryFiles,
-    along_trajectories,
-    open_files,
-    paths_in,
-)
+from ..structures.read import read_without_options
+from .sections import as_runs, files_by_run, observables_of
+from .trajectories import TrajectoryFiles, along_trajectories, open_files, paths_in
 
 
 class _Candidates(NamedTuple):
@@ -81,7 +76,7 @@ def select_frames(
     if candidates:
         sources = [_of_file(path, runs[0].energies_eV.shape[1]) for path in candidates]
     else:
-        sources = _of_runs(runs, files, reading)
+        sources = of_runs(runs, files, reading)
     blocks = [_correlated(source.energies_eV) for source in sources]
     first = np.cumsum([0, *(block[-1] + 1 for block in blocks)])
     labels = np.concatenate([block + k for block, k in zip(blocks, first, strict=False)])
@@ -113,7 +108,7 @@ def _correlated(energies_eV: Array) -> NDArray[np.intp]:
 
 def _of_file(path: PathLike, n_members: int) -> _Candidates:
     """Candidates from a file that `quorum score` has written."""
-    frames = _read_without_options(path)
+    frames = read_without_options(path)
     energies_eV = [np.ravel(atoms.info.get(MEMBERS, ())) for atoms in frames]
     if wrong := [len(energies) for energies in energies_eV if len(energies) != n_members]:
         raise QuorumError(
@@ -131,7 +126,7 @@ def _of_file(path: PathLike, n_members: int) -> _Candidates:
     return _Candidates(np.array(energies_eV), structures)
 
 
-def _of_runs(
+def of_runs(
     runs: Sequence[Run], trajectories: TrajectoryFiles, reading: Mapping[str, Any] | None
 ) -> list[_Candidates]:
     """Candidates from runs: the frames whose positions are known."""

@@ -1,7 +1,5 @@
 """Averages with sampling and model errors. Needs numpy, scipy and pymbar only."""
 
-from ._fluctuations import heat_capacity
-from ._result import Result
 from .convergence import RunningAverage
 from .ensemble import (
     FrameWeights,
@@ -11,6 +9,7 @@ from .ensemble import (
     mbar_weights,
     temperature_weights,
 )
+from .fluctuations import heat_capacity
 from .free_energy import (
     FreeEnergies,
     MeltingPoint,
@@ -18,6 +17,7 @@ from .free_energy import (
     melting_point,
     shifted_melting_point,
 )
+from .result import Result
 from .reweighting import Reweighted, function_of_average, reweight
 
 __all__ = [

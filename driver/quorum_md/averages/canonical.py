@@ -16,8 +16,8 @@ from __future__ import annotations
 
 import numpy as np
 
-from .._messages.reasons import Kind, Reason
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.reasons import Kind, Reason
 from .timeseries import variance_of_mean
 from .verdict import INDEPENDENT_DOUBTFUL
 

@@ -8,12 +8,11 @@ from typing import cast
 import numpy as np
 from numpy.typing import ArrayLike
 
-from ..arrays import Array
+from ..base.arrays import Array
 from ..errors import QuorumError
-from ._constant_gaps import rounding_kT
-from ._linear_members import are_linear
 from .ensemble import ALIKE, check_method, differences, finite, reference_energies, thermal_energy
 from .expansion import Moments, OverlapSums, evaluate
+from .members import are_linear, rounding_kT
 from .moments import Chunk, SeriesSums, Sums, block_sums, concat_blocks
 from .reweighting import Reweighted, by_method, summarise, with_mean
 from .timeseries import MAX_BLOCKS

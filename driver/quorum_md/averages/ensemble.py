@@ -14,11 +14,11 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._compat.pickles import Restorable
-from .._messages.checks import expect, one_of
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import expect, one_of
 from ..errors import QuorumError
-from ._linear_members import are_linear
+from ..migrations.pickles import Restorable
+from .members import are_linear
 
 FrameRows = slice | NDArray[np.intp]  # frames by their numbers
 
@@ -28,7 +28,7 @@ ALIKE = (
     "member_energies_eV: the members are identical in every frame, so that there is no model error "
     "to find; use a committee whose members differ"
 )
-_CLOSER = "choose a closer temperature or pressure, or a weaker bias, or pool runs in between"
+CLOSER = "choose a closer temperature or pressure, or a weaker bias, or pool runs in between"
 
 
 def finite(name: str, values: ArrayLike, *shape: int | str) -> Array:
@@ -133,7 +133,7 @@ class FrameWeights(Restorable):
     one_state: bool = False  # all runs sampled one state, so that their averages differ by chance
     # the weights lead to another state and undo no bias, so that a run must relax as it stands
     _changes_state: bool = False
-    _advice: str = _CLOSER  # if the weights leave too few frames
+    _advice: str = CLOSER  # if the weights leave too few frames
     _is_bounded: bool = False  # many frames have the largest weight, so that none can be missing
 
     def sources(self) -> list[tuple[list[slice], ExchangeFrames | None]]:
@@ -350,7 +350,7 @@ class CommitteeRun:
 
     @cached_property
     def _is_linear(self) -> bool:
-        """True if the members count to first order only; see `_linear_members`."""
+        """True if the members count to first order only; see `members`."""
         if not are_linear(self.energies_eV):
             return False
         # the energies of the mean may also be given as numbers, which are rounded

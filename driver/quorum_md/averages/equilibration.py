@@ -8,14 +8,14 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import ArrayLike
 
-from ..arrays import Array
+from ..base.arrays import Array
 from ..errors import QuorumError
 from .timeseries import block_length, block_means, variance_of_mean, variance_of_sum
 
 _FEWEST_BLOCKS = 16  # shorter runs are not searched for a drift
 _RELAXATION = 1 / 3  # relaxation time of a drift, as a part of the run
 # what a relaxation adds to the average of a run, over its size at the start
-_MEAN_OF_RELAXATION = _RELAXATION * (1 - math.exp(-1 / _RELAXATION))
+MEAN_OF_RELAXATION = _RELAXATION * (1 - math.exp(-1 / _RELAXATION))
 _DIFFERENT = 4.0  # standard errors between the mean of a start and that of the rest, to drop it
 _OUTLYING = 1.5  # deviation of a frame near the start, over the largest one of the rest
 _FEWEST_FOR_OUTLIERS = 100  # frames
@@ -70,7 +70,7 @@ def _different_start(series: Array, most: int) -> int:
     return 0
 
 
-def _count_outlying_start(series: Array) -> int:
+def count_outlying_start(series: Array) -> int:
     """Return the frames up to the last one in the first tenth that lies far beyond all later ones.
 
     A start that rings, or a replica that has not yet cooled, hardly moves the mean of the start.

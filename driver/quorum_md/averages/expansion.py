@@ -18,20 +18,20 @@ from dataclasses import dataclass, field, fields, replace
 
 import numpy as np
 
-from ..arrays import Array
-from ._influence import Influence as Influence
-from ._influence import Moments as Moments
-from ._influence import _variance, by_replica
-from ._influence import frame_influence as frame_influence
-from ._influence import squared_errors as squared_errors
-from ._member_overlap import Overlap as Overlap
-from ._member_overlap import OverlapSums as OverlapSums
-from ._member_overlap import overlap as overlap
-from ._model_error import spread as spread
-from ._model_error import upper_bound as upper_bound
-from ._model_error import without_noise as without_noise
+from ..base.arrays import Array
 from .ensemble import CHUNK_FRAMES, CommitteeRun, FrameRows, chunks, ensemble
 from .equilibration import drift, heaviest
+from .influence import Influence as Influence
+from .influence import Moments as Moments
+from .influence import by_replica, variance
+from .influence import frame_influence as frame_influence
+from .influence import squared_errors as squared_errors
+from .member_overlap import Overlap as Overlap
+from .member_overlap import OverlapSums as OverlapSums
+from .member_overlap import overlap as overlap
+from .model_error import spread as spread
+from .model_error import upper_bound as upper_bound
+from .model_error import without_noise as without_noise
 from .moments import Chunk, Summation, Sums
 from .timeseries import MAX_BLOCKS, Variance
 
@@ -262,7 +262,7 @@ def _error_of_reference(moments: Moments) -> Variance:
     return squared_errors(moments, influence)[0]
 
 
-def _relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
+def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
     """Slow relaxations of an observable (n, m) in the runs that carry the weight, as they stand.
 
     The weights of another state add fast noise to a series, which hides its slow part. So all
@@ -325,7 +325,7 @@ def _disagreement(moments: Moments, mean: Array, mean_w: float) -> Array:
     for series in moments.series:
         deviation = contribution(series.total, series.n_frames)[0]
         states = None if series.sampled is None else contribution(series.sampled, 1)
-        error2 = _variance(series, contribution(series.blocks, series.length), states).value
+        error2 = variance(series, contribution(series.blocks, series.length), states).value
         between += series.n_frames * deviation**2
         # runs of one state share one variance, which a short run alone hardly shows
         within += series.n_frames**2 * error2 / moments.n_frames

@@ -9,9 +9,9 @@ from functools import partial
 
 import numpy as np
 
-from ._distance import name_members
-from ._rounding import rounded
+from .distance import name_members
 from .ensemble import FrameWeights
+from .result import rounded
 from .reweighting import Reweighted
 from .verdict import EFFECTIVE_DOUBTFUL, SECOND_TO_FIRST_DOUBTFUL
 

@@ -11,21 +11,18 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .._messages.checks import expect
-from .._messages.reasons import Kind, Reason, Sentences, doubted, full_reasons, kind_of, verdict_of
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import expect
+from ..base.reasons import Kind, Reason, Sentences, doubted, full_reasons, kind_of, verdict_of
 from ..errors import QuorumError
-from ._distance import compute_distances, describe_distances, judge_distances
-from ._few_members import compute_interval_factor, describe_interval, interval_for_json
-from ._linear_members import are_linear
-from ._member_lines import MemberLines, Shifts, fit_member_lines
-from ._origin import Origin, check_same_committee, joined_origin
-from ._result import Result
-from ._rounding import rounded
-from ._uniformity import FEWEST_ATOMS
+from .distance import FEWEST_ATOMS, compute_distances, describe_distances, judge_distances
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import condense, overlap, spread, squared_errors
+from .member_lines import MemberLines, Shifts, fit_member_lines
+from .members import are_linear, compute_interval_factor, describe_interval, interval_for_json
 from .moments import Sums
+from .origin import Origin, check_same_committee, joined_origin
+from .result import Result, rounded
 from .verdict import Evidence, Order, judge_free_energy, worst
 
 
@@ -92,14 +89,14 @@ def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:
     return numbers | common
 
 
-def _members_for_json(
+def members_for_json(
     result: FreeEnergies | MeltingPoint, calibrated: bool | None
 ) -> dict[str, Any]:
     """Return the keys of `for_json`, and those of the interval that a few members give."""
     return for_json(result) | interval_for_json(result.model_error, len(result.members), calibrated)
 
 
-def _describe_members(result: FreeEnergies | MeltingPoint, calibrated: bool | None) -> list[str]:
+def describe_members(result: FreeEnergies | MeltingPoint, calibrated: bool | None) -> list[str]:
     """Return lines on the distances of the members, and on the interval that a few of them give."""
     lines = []
     if result.distances is not None:
@@ -119,7 +116,7 @@ def _join_distances(parts: Sequence[FreeEnergies]) -> dict[str, Any]:
     return {"distances": np.max(known, axis=0), "_has_limit": any(x._has_limit for x in parts)}
 
 
-def _judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
+def judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
     """Return one reason that names the members that are too far away in any of several runs."""
     limited = [part.distances for part in parts if part._has_limit and part.distances is not None]
     if not limited:
@@ -130,7 +127,7 @@ def _judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
 def _join_reasons(parts: Sequence[FreeEnergies]) -> list[str]:
     """Return the reasons of several runs, with a single one on their far members."""
     others = (x for part in parts for x in full_reasons(part) if kind_of(x) != Kind.FAR_MEMBERS)
-    return [*_judge_far_members(parts), *others]
+    return [*judge_far_members(parts), *others]
 
 
 def with_spread(members_eV: Array, centred_errors_eV: Array, **others: Any) -> FreeEnergies:
@@ -288,7 +285,7 @@ def free_energies(
     has_limit = n_atoms >= FEWEST_ATOMS and not (is_exact or is_linear)
     distances = compute_distances(overlaps.sigma_h, n_atoms)
     result = replace(result, distances=distances, _has_limit=has_limit)
-    return doubted(result, *_judge_far_members([result]))
+    return doubted(result, *judge_far_members([result]))
 
 
 def _omitted(run: CommitteeRun, order: int, v: Array, independent: float) -> Order:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, fields, replace
 import numpy as np
 from numpy.typing import NDArray
 
-from ..arrays import Array
+from ..base.arrays import Array
 from .ensemble import ExchangeFrames, FrameRows, chunks
 from .timeseries import MAX_BLOCKS, block_length, block_means
 

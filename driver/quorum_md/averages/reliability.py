@@ -10,7 +10,7 @@ from functools import lru_cache
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ..arrays import Array
+from ..base.arrays import Array
 from ..errors import QuorumError
 from .ensemble import finite
 
@@ -20,7 +20,7 @@ _FEWEST_SETS, _MOST_SETS = 500, 20_000  # limits on the number of sets that are 
 # this part of the spread of their energies.
 _SAME = 0.01
 _LEAST_LEFT = 5  # degrees of freedom that must remain after offsets were fitted
-_LEAST_OFFSET_EV = 1e-3  # per atom; smaller offsets are not reported
+LEAST_OFFSET_EV = 1e-3  # per atom; smaller offsets are not reported
 _FAR = 3.0  # standard deviations beyond which an offset is not explained by errors of the committee
 _TAILS = ((1 - 0.95) / 2, 1 - (1 - 0.95) / 2)  # quantiles of a 95 % interval
 
@@ -175,7 +175,7 @@ class Offsets:
     kept: NDArray[np.bool_]
 
 
-def _offset_solver(counts: Array) -> tuple[Array, Array, NDArray[np.bool_]]:
+def offset_solver(counts: Array) -> tuple[Array, Array, NDArray[np.bool_]]:
     """Least squares for an energy of each element, from the numbers of atoms (n, S).
 
     Returns:
@@ -207,7 +207,7 @@ def element_offsets(
     counts = finite("composition", composition, "structures", "elements")
     members = finite("member_energies_eV", member_energies_eV, len(counts), "members")
     y, mean = finite("reference_eV", reference_eV, len(counts)), members.mean(axis=1)
-    per_atom, inverse, kept = _offset_solver(counts)
+    per_atom, inverse, kept = offset_solver(counts)
     if kept.sum() < np.linalg.matrix_rank(per_atom[kept], 1e-8) + _LEAST_LEFT:
         return None
     of_reference, *of_members = (
@@ -219,7 +219,7 @@ def element_offsets(
     own = np.mean((per_atom @ np.array(of_members).T) ** 2) * members.shape[1]
     expected = np.sqrt(max(alpha2, 1 / members.shape[1]) * own / (members.shape[1] - 1))
     size = np.sqrt(np.mean((per_atom @ of_reference) ** 2))
-    differ = bool(size > _FAR * max(expected, _LEAST_OFFSET_EV))
+    differ = bool(size > _FAR * max(expected, LEAST_OFFSET_EV))
     return Offsets(of_reference, differ, reference[kept], centred[kept], kept)
 
 
@@ -229,7 +229,7 @@ def rescaled(member_energies_eV: Array, alpha: float) -> Array:
     return mean + alpha * (member_energies_eV - mean)
 
 
-def _by_group(n: int, groups: Sequence[str]) -> list[tuple[str, NDArray[np.bool_]]]:
+def split_by_group(n: int, groups: Sequence[str]) -> list[tuple[str, NDArray[np.bool_]]]:
     """Names of the groups, and masks (n,) of their structures. The first group, "all", has all."""
     labels = np.asarray(groups, dtype=object)
     return [("all", np.ones(n, bool)), *((str(g), labels == g) for g in dict.fromkeys(groups))]
@@ -256,7 +256,7 @@ def scores(
     spread = members.std(axis=1, ddof=1) / n_atoms
     squares = np.full(len(error), np.nan) if force_squares is None else force_squares
     table = []
-    for group, chosen in _by_group(len(error), groups):
+    for group, chosen in split_by_group(len(error), groups):
         known = chosen & np.isfinite(squares)
         with np.errstate(divide="ignore", invalid="ignore"):
             z2 = (error[chosen] / spread[chosen]) ** 2
@@ -368,7 +368,7 @@ def reliability(
     def group(name: str, z: Array) -> Group:
         """Make a `Group` from z, actual over predicted errors."""
         square = float(np.mean(z**2))
-        low, high = np.quantile(_mean_squares(len(z), freedom), _TAILS)
+        low, high = np.quantile(mean_squares(len(z), freedom), _TAILS)
         variances = np.array([square * (1 - 2 / freedom), square / high, square / low])
         # without the variance that the mean of few members has by itself
         variances = np.maximum(0.0, variances * (1 + own_noise) - own_noise)
@@ -377,7 +377,7 @@ def reliability(
         return Group(name, len(z), ratio, low, high, outside)
 
     z = error / predicted
-    by_group = [group(name, z[members]) for name, members in _by_group(n, groups or ())]
+    by_group = [group(name, z[members]) for name, members in split_by_group(n, groups or ())]
     parts = np.array_split(np.argsort(predicted, kind="stable"), max(1, min(10, n // 10)))
     rms = [np.sqrt([np.mean(x[part] ** 2) for part in parts]) for x in (predicted, error)]
     sizes = np.array([len(part) for part in parts])
@@ -412,7 +412,7 @@ def group_table(result: Reliability) -> str:
 
 
 @lru_cache(maxsize=256)  # many groups have one size
-def _mean_squares(n: int, freedom: int) -> Array:
+def mean_squares(n: int, freedom: int) -> Array:
     """Many means of n squared numbers from Student's distribution, to find their quantiles.
 
     These have no closed form. The seed is fixed.

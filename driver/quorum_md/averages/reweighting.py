@@ -9,50 +9,51 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._messages.checks import expect
-from .._messages.reasons import Detail, Kind, Sentences, full_reasons, kind_of, verdict_of
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import expect
+from ..base.reasons import Detail, Kind, Sentences, full_reasons, kind_of, verdict_of
 from ..errors import QuorumError
-from ._centring import judge_average
-from ._distance import compute_distances, judge_distances
-from ._model_error import widen_skewed_noise
-from ._origin import Origin
-from ._result import Result, added_model_errors
-from ._uniformity import (
+from .centring import judge_average
+from .distance import (
     FEWEST_ATOMS,
+    compute_distances,
     estimate_second_orders,
     harmonic_size,
+    judge_distances,
     nonlinearity,
     thermal_share,
 )
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
-from .equilibration import _MEAN_OF_RELAXATION
+from .equilibration import MEAN_OF_RELAXATION
 from .expansion import (
     MemberAverages,
     Overlap,
-    _relaxations_of_runs,
     estimate,
     overlap,
+    relaxations_of_runs,
     spread,
     upper_bound,
     without_noise,
 )
 from .free_energy import excess_scatter
+from .model_error import widen_skewed_noise
+from .origin import Origin
+from .result import Result, added_model_errors
 from .timeseries import block_length
 from .verdict import (
     Evidence,
     Heaviest,
     Order,
-    _allow_for_drift,
-    _allow_for_slow_relaxations,
+    allow_for_drift,
+    allow_for_slow_relaxations,
     judge,
     severity,
 )
 
 _OWN_SHARE = 1e-3  # least difference between members' own observables, over their fluctuation
 _MINOR_SHIFT = 0.5  # of the model error, for the most that reweighting can move the members by
-_RUN_FAR_MEMBERS = "run {members} alone in this state, and add each such run with --pool"
-_OF_DRIFT = Detail("most of the sampling error allows for a possible drift; run longer to lower it")
+RUN_FAR_MEMBERS = "run {members} alone in this state, and add each such run with --pool"
+OF_DRIFT = Detail("most of the sampling error allows for a possible drift; run longer to lower it")
 
 
 @dataclass(frozen=True)
@@ -188,7 +189,7 @@ def reweight(
     is_bulk = (n_atoms or 0) >= FEWEST_ATOMS
     is_energy = is_bulk and committee == "paired" and _holds_energies(source, run)
     of_mean = values.mean(axis=1) if committee else values
-    relaxations = _relaxations_of_runs(of_mean.reshape(len(values), -1), run)
+    relaxations = relaxations_of_runs(of_mean.reshape(len(values), -1), run)
 
     def average(method: str) -> Reweighted:
         if committee == "independent":
@@ -205,10 +206,10 @@ def reweight(
         doubts = judge_average(run, n_atoms or 0, order, width, np.sqrt(np.mean(squares)))
         return replace(summary, verdict=verdict_of(doubts), reasons=full_reasons(summary) + doubts)
 
-    return _add_distances(by_method(method, average), run, n_atoms)
+    return add_distances(by_method(method, average), run, n_atoms)
 
 
-def _add_distances(
+def add_distances(
     result: Reweighted, run: CommitteeRun, n_atoms: int | None, names: Sequence[str] = ()
 ) -> Reweighted:
     """Give an average the distances of its members, and a reason that names those too far away.
@@ -219,21 +220,21 @@ def _add_distances(
     if not n_atoms or run.n_members < 2:
         return result
     distances = compute_distances(result.sigma_h, n_atoms)
-    if _is_exact(result) or run._is_linear or n_atoms < FEWEST_ATOMS or _is_spread_static(result):
+    if is_exact(result) or run._is_linear or n_atoms < FEWEST_ATOMS or is_spread_static(result):
         return replace(result, distances=distances)
     reweighted = np.where(np.isin(range(run.n_members), run._own_runs), 0.0, distances)
-    doubts = judge_distances(reweighted, _RUN_FAR_MEMBERS, names=names)
+    doubts = judge_distances(reweighted, RUN_FAR_MEMBERS, names=names)
     reasons = [*doubts, *(x for x in full_reasons(result) if kind_of(x) != Kind.FAR_MEMBERS)]
     verdict = verdict_of(doubts, result.verdict)
     return replace(result, distances=distances, verdict=verdict, reasons=reasons)
 
 
-def _is_exact(result: Reweighted) -> bool:
+def is_exact(result: Reweighted) -> bool:
     """True for direct reweighting that leaves enough effective samples."""
     return result.method == "direct" and Kind.FEW_EFFECTIVE_SAMPLES not in result.reason_kinds
 
 
-def _is_spread_static(result: Reweighted) -> bool:
+def is_spread_static(result: Reweighted) -> bool:
     """True if the members' own values, such as their energies, differ by far more than σ_a σ_h.
 
     Reweighting moves an average by about that much at most.
@@ -318,13 +319,13 @@ def summarise(
     disagreement = float(result.disagreement.mean())
     freedom = overlap.n_runs - 1 if overlap.one_state else 0
     scatter = excess_scatter(freedom * disagreement, freedom)
-    widening, relaxations = _allow_for_slow_relaxations(
+    widening, relaxations = allow_for_slow_relaxations(
         n_frames / inefficiency, min(relaxations, slow)
     )
     scatter = max(scatter, widening)
     bias2, drift = _estimate_drift(result.trend, n_frames / inefficiency)
     errors = np.sqrt(scatter**2 * result.sampling + bias2)
-    notes: list[str] = [_OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
+    notes: list[str] = [OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
     sigma_a = overlap._thermal_share * float(np.sqrt(result.variance.mean()))
     harmonic = overlap._harmonic_size, sigma_h, sigma_a
     shared_order = float(np.sqrt(np.mean(estimate_second_orders(*harmonic) ** 2)))
@@ -375,7 +376,7 @@ def summarise(
         independent_frames=n_frames / inefficiency,
         verdict=verdict,
         reasons=reasons,
-        notes=_unresolved(model, noise) + notes,
+        notes=unresolved(model, noise) + notes,
         n_frames=n_frames,
         n_members=len(overlap.samples),
         kT_eV=kT_eV,
@@ -393,8 +394,8 @@ def _estimate_drift(trend: Array, n_independent: float) -> tuple[float, float]:
     drift = float(np.sqrt(_ratio(change2, error2)))
     if trend.shape[1] != 1:
         return 0.0, drift
-    share, drift = _allow_for_drift(n_independent, drift)
-    return float((share * _MEAN_OF_RELAXATION) ** 2 * change2), drift
+    share, drift = allow_for_drift(n_independent, drift)
+    return float((share * MEAN_OF_RELAXATION) ** 2 * change2), drift
 
 
 def _select_judged(overlap: Overlap, method: str) -> NDArray[np.bool_]:
@@ -427,7 +428,7 @@ def _heaviest(shares: Array, weights: Array) -> Heaviest:
     return Heaviest(float(share @ weights) / total, float(place[weights.argmax()]))
 
 
-def _unresolved(model_error: Any, noise: Any) -> list[str]:
+def unresolved(model_error: Any, noise: Any) -> list[str]:
     """A note if sampling noise hides the model error of all components."""
     if np.any(model_error) or not np.any(noise):
         return []
@@ -511,7 +512,7 @@ def _independent(
         model_error=model,
         model_error_uncorrected=combine(whole_a, whole_V),
         model_error_noise=noise,
-        notes=_unresolved(model, noise),
+        notes=unresolved(model, noise),
     )
 
 

@@ -13,7 +13,7 @@ from functools import lru_cache
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from ..arrays import Array
+from ..base.arrays import Array
 from ..errors import QuorumError
 
 MAX_BLOCKS = 4096  # most points in a spectrum; longer series are first averaged over blocks

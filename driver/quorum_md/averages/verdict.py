@@ -6,14 +6,14 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from .._messages.reasons import VERDICTS, Kind, Reason, verdict_of
-from ..arrays import Array
-from .ensemble import _CLOSER
+from ..base.arrays import Array
+from ..base.reasons import VERDICTS, Kind, Reason, verdict_of
+from .ensemble import CLOSER
 
 # second over first order of the cumulant expansion
 SECOND_TO_FIRST_DOUBTFUL = 0.3
 SECOND_TO_FIRST_INVALID = 1.0
-_ADDS_A_QUARTER = 0.75  # the same ratio, if it would add 25 % to the model error in quadrature
+ADDS_A_QUARTER = 0.75  # the same ratio, if it would add 25 % to the model error in quadrature
 # independent effective samples of a member in direct reweighting
 EFFECTIVE_DOUBTFUL = 50.0
 EFFECTIVE_INVALID = 10.0
@@ -28,7 +28,7 @@ INDEPENDENT_INVALID = 5.0
 # runs of one state disagree if sampling alone would make them differ as much with less probability
 DISAGREEMENT_CHANCE = 1e-2
 DRIFT = 2.75  # largest change of an average from the start of a run to its end, in standard errors
-_CHANCE_DRIFTS = 2.25, 3.25, 3.75  # see `_allow_for_drift`
+_CHANCE_DRIFTS = 2.25, 3.25, 3.75  # see `allow_for_drift`
 MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contribute
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
@@ -81,11 +81,11 @@ class Evidence:
     average: Heaviest = Heaviest()  # frame that contributes most to the sampling error
     members: Heaviest = Heaviest()  # the same for the differences between the members' averages
 
-    _nonlinearity: float = np.inf  # below 1 if higher orders are small; see `_uniformity`
+    _nonlinearity: float = np.inf  # below 1 if higher orders are small; see `distance`
 
     _is_linear: bool = False  # see `Overlap`
     _has_constant_gaps: bool = False  # nothing but such gaps could set the members' averages apart
-    _advice_on_weights: str = _CLOSER
+    _advice_on_weights: str = CLOSER
     _noise: float = np.inf  # sampling noise of the differences between the members' averages
     # the second order on which `_nonlinearity` rests; None unless the members' mean drove the run
     _shared_order: float | None = None
@@ -97,7 +97,7 @@ class Evidence:
 
 def judge(e: Evidence) -> tuple[str, list[str]]:
     """Verdict on an average, and the reasons against it."""
-    reweighting = _expansion(e) if e.method == "cumulant" else _direct(e)
+    reweighting = expansion(e) if e.method == "cumulant" else _direct(e)
     length, weights = _run_length(e), _weights(e)
     one_frame = None if length or weights else _one_frame(e, reweighting is not None)
     gaps = _CONSTANT_GAPS if e._has_constant_gaps else None
@@ -132,7 +132,7 @@ def _verdict(*doubts: Reason | None) -> tuple[str, list[str]]:
     return verdict_of(reasons), reasons
 
 
-def _allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple[float, float]:
+def allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple[float, float]:
     """Return a factor on a sampling error that rests on few relaxations, and their number then.
 
     By chance, one in a hundred series seems to relax slowly. With many independent frames,
@@ -144,7 +144,7 @@ def _allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple
     return (INDEPENDENT_DOUBTFUL / relaxations) ** 0.5, INDEPENDENT_DOUBTFUL
 
 
-def _allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
+def allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
     """Return the part of a drift's bias that counts as sampling error, and the drift left to judge.
 
     By chance, one in a hundred and fifty series drifts beyond `DRIFT`. With many independent
@@ -233,7 +233,7 @@ def _weights(e: Evidence) -> Reason | None:
     )
 
 
-def _expansion(e: Evidence) -> Reason | None:
+def expansion(e: Evidence) -> Reason | None:
     spread = f"members disagree by up to {e.sigma_h.max():.2g} kT"
     least = float(e.effective_samples.min())
     # an order counts if it is above its noise, and large enough beside the sampling error
@@ -249,7 +249,7 @@ def _expansion(e: Evidence) -> Reason | None:
     shared = e._shared_order
     is_shared = shared is not None and all(x.size <= shared + 2 * x.noise for x in significant)
     is_harmless = e._is_linear or (e._nonlinearity < 1 and is_shared)
-    limit = _ADDS_A_QUARTER if is_harmless else SECOND_TO_FIRST_DOUBTFUL
+    limit = ADDS_A_QUARTER if is_harmless else SECOND_TO_FIRST_DOUBTFUL
     if largest and e.ratio(largest) > limit:
         is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e._is_linear
         return Reason(

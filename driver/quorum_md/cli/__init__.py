@@ -19,21 +19,21 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, NoReturn
 
-from .._io import early_signal
-from .._io.outputs import ReportFile, check_outputs
-from .._io.text import PLAIN
-from .._messages.checks import nearest
-from .._messages.remedies import worded
-from .._processes.crashes import allow_restart
-from .._processes.mpi import limit_threads
 from .._version import __version__
-from ..errors import QuorumError, QuorumWarning, _show_warnings_plainly, as_sentence
+from ..base import early_signal
+from ..base.checks import nearest
+from ..base.crashes import allow_restart
+from ..base.mpi import limit_threads
+from ..base.outputs import ReportFile, check_outputs
+from ..base.remedies import worded
+from ..base.text import PLAIN
+from ..errors import QuorumError, QuorumWarning, as_sentence, show_warnings_plainly
 from ..figures import check_figure_path, style
-from ..lammps.plugin import _IN_COMMAND
+from ..lammps.plugin import IN_COMMAND
 from . import analysis_options, options
-from ._advice import remedies_of
-from ._page_option import asks_for_page, check_page_path, naming_files
-from .values import BadValue, _check_units, take_clear_values
+from .advice import remedies_of
+from .output_options import asks_for_page, check_page_path, naming_files
+from .values import BadValue, check_units, take_clear_values
 
 _WAYS_IN = {
     "a run of LAMMPS, i-PI or ASE": "quorum reweight log.lammps",
@@ -82,11 +82,6 @@ _MODULES = {
     "committees": ("fit", "import", "calibrate", "baseline", "electrons"),
     "simulations": ("i-pi", "client", "remd", "pin"),
     "reweight": ("plot",),
-    "_check": ("check",),
-    "_combine": ("combine",),
-    "_phases": ("phases",),
-    "_tune": ("tune",),
-    "_verify": ("verify",),
     "properties": ("free-energy", "transport", "curie"),
 }
 
@@ -95,7 +90,7 @@ def write_report(path: str | None, report: Any) -> bool:
     """Write a report as JSON to a file, or print it for "-". Returns whether it was printed."""
     if not path:
         return False
-    from ..analysis._reports import as_json  # imports numpy, which --help does not wait for
+    from ..analysis.reports import as_json  # imports numpy, which --help does not wait for
 
     text = json.dumps(as_json(report), indent=1, ensure_ascii=False)
     if path in ("-", True):  # True: from a program that was written for the flag
@@ -105,7 +100,7 @@ def write_report(path: str | None, report: Any) -> bool:
     return False
 
 
-def _leave_working_folder() -> None:
+def leave_working_folder() -> None:
     """Remove the working folder from the import path: a stranger's numpy.py there would run.
 
     `python -m` puts that folder first. So does an empty entry in PYTHONPATH, also for child
@@ -149,7 +144,7 @@ class _Parser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         words = sys.argv[1:] if args is None else args
-        _check_units(self, words)
+        check_units(self, words)
         found, rest = super().parse_known_args(words, namespace)
         if asks_for_page(found) or hasattr(found, "ranks"):  # new ranks repeat the command
             found.command_line = shlex.join([*self.prog.split(), *words])
@@ -215,10 +210,10 @@ def run(command: str, args: argparse.Namespace) -> int:
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one subcommand; returns the exit code (0 done, 2 input that cannot be used)."""
     if argv is None:  # a process of its own
-        _leave_working_folder()
+        leave_working_folder()
         _spare_the_collector()
         limit_threads()
-        os.environ[_IN_COMMAND] = "yes"
+        os.environ[IN_COMMAND] = "yes"
     for stream in (sys.stdout, sys.stderr):  # a terminal may lack characters such as Å
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=PLAIN)
@@ -240,7 +235,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except BadValue as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
-    _show_warnings_plainly()
+    show_warnings_plainly()
     warnings.simplefilter("always", QuorumWarning)
     # ASE warns once mpi4py is imported; here every rank reads its own files
     warnings.filterwarnings("ignore", "MPI was initialized in ase.parallel", FutureWarning)

@@ -3,28 +3,27 @@
 import argparse
 from typing import Any
 
-from .._io.outputs import (
+from ..base.outputs import (
     BiasForcesFile,
     FigureFile,
+    FramesToVerifyFile,
     PageFile,
     RecordFile,
     ScoredFile,
     SelectionFile,
     TableFile,
-    _FramesToVerifyFile,
 )
-from ._types import ELECTRONVOLT, GIGAPASCAL, KELVIN, MOMENTS, OBSERVABLE, TEXT
 from .options import (
     MODEL,
     Add,
     Elements,
     Parser,
-    _add_view,
+    add_diagram_view,
     add_figure,
     add_shared,
     add_unsaid,
 )
-from .values import Once, Rising
+from .values import ELECTRONVOLT, GIGAPASCAL, KELVIN, MOMENTS, OBSERVABLE, TEXT, Once, Rising
 
 
 def driver(text: str) -> str | int:
@@ -144,7 +143,7 @@ def add_verify(parser: Parser, add: Add) -> None:
     add_run(parser, add_of_run)
     for action in parser._actions:
         action.help = _OF_VERIFY.get(action.dest, action.help)
-    frames: dict[str, Any] = {"type": _FramesToVerifyFile, "metavar": "FILE"}
+    frames: dict[str, Any] = {"type": FramesToVerifyFile, "metavar": "FILE"}
     add(
         "-o", "--output", **frames, help="write the frames as XYZ, and the inputs of --dft dft.py:…"
     )
@@ -268,7 +267,7 @@ def add_plot(parser: Parser, add: Add) -> None:
     places = "none, or a place in the first panel such as 'upper left' [above the panels]"
     add("--legend", default="", metavar="PLACE", help=places)
     add("--width", type=float, metavar="MM", help="width [83 for one panel, 170 for several]")
-    _add_view(parser)
+    add_diagram_view(parser)
 
 
 def add_free_energy(parser: Parser, add: Add) -> None:

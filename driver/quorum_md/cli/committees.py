@@ -18,32 +18,31 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
-from .._io.outputs import TrainingFile
-from .._messages.checks import at_least, expect
-from .._messages.limits import WORKERS, at_most
 from ..averages import reliability
+from ..base.checks import WORKERS, at_least, at_most, expect
+from ..base.outputs import TrainingFile
 from ..errors import QuorumError, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
-from ..models._data_range import as_metadata
-from ..models._sanity import examine
 from ..models.calculators import elemental_crystal
 from ..models.calibrate import calibrate
+from ..models.checks.stability import examine
 from ..models.committee import assemble, converted, save
 from ..models.compiled import open_file
-from ..models.density._property_data import read_labelled
+from ..models.data_range import as_metadata
 from ..models.density.fit import FitOptions, fit_potential
-from ..models.density.properties import _SCALE_KEY, fit_property, single_member
+from ..models.density.properties import SCALE_KEY, fit_property, single_member
+from ..models.density.property_data import read_labelled
 from ..models.density.tensors import fit_tensor
 from ..models.density.training import Training
 from ..models.electrons import with_hot_electrons
 from ..models.load import find_model
 from ..models.metatomic import MetatomicPotential
 from ..models.potential import WeightedBaseline, composition_offsets, parse_offsets
-from ..structures._dft_outputs import failure_of
-from ..structures._lengths import length_mistake, usual_distance
-from ..structures._statements import convert_lengths
+from ..structures.dft_outputs import failure_of
+from ..structures.label_units import convert_lengths
 from ..structures.labels import is_free_atom, take_results
+from ..structures.lengths import length_mistake, usual_distance
 from ..structures.read import read_frames
 from . import write_report
 from .structures import unsaid
@@ -192,7 +191,7 @@ def run_import(args: argparse.Namespace) -> None:
         save(member, out)
         column = f"c_members[{args.member + 1}]"
         print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")
-        if factor := metadata.extra.get(_SCALE_KEY):
+        if factor := metadata.extra.get(SCALE_KEY):
             print(f"its deviation is scaled by {factor}; `quorum transport` undoes that")
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":

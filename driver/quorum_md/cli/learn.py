@@ -8,21 +8,22 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import Any
 
-from .._io.files import STOPPED
-from .._io.outputs import check_outputs
-from .._parsing.toml_input import _has_teacher
+from ..base.files import STOPPED
+from ..base.outputs import check_outputs
+from ..base.run_file import has_teacher
 from ..errors import QuorumError
 from . import write_report
-from ._page_option import asks_for_page, write_page
+from .output_options import asks_for_page, write_page
 from .simulations import tell
 
 
 def run_learn(args: argparse.Namespace) -> int:
     """Run the loop, check its input, or show what it has found."""
     from ..learning import learn
-    from ..learning._inner import check, numbers, read_learn, status
+    from ..learning.averages.input import read_learn
+    from ..learning.averages.report import check, numbers, status
 
-    if _has_teacher(args.input):
+    if has_teacher(args.input):
         raise QuorumError(
             f"{args.input}: has no [average]; add it, or run `quorum phases {args.input}`"
         )
@@ -37,7 +38,7 @@ def run_learn(args: argparse.Namespace) -> int:
     check_outputs({"input": args.input, "json": report})
     with redirect_stdout(sys.stderr if report == "-" else sys.stdout):
         try:
-            with _signals_as_ctrl_c():
+            with signals_as_ctrl_c():
                 if args.check:
                     return check(read_learn(args.input), tell, with_dft)
                 if args.status:
@@ -50,16 +51,16 @@ def run_learn(args: argparse.Namespace) -> int:
     if report:
         write_report(report, numbers(read_learn(args.input)))
     if asks_for_page(args):
-        from .._report.learn import learn_page
+        from .html.learn import learn_page
 
         write_page(args, learn_page(read_learn(args.input)))
     return code
 
 
 @contextmanager
-def _signals_as_ctrl_c() -> Iterator[None]:
+def signals_as_ctrl_c() -> Iterator[None]:
     """Let the signals of a batch system raise KeyboardInterrupt, so that local DFT ends too."""
-    from .._dft.jobs import Suspended
+    from ..models.dft.jobs import Suspended
 
     def suspend(*_: Any) -> None:
         raise Suspended

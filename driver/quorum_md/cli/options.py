@@ -8,15 +8,15 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from .._io.outputs import (
+from ..base.outputs import (
+    CalibratedFile,
     DerivedModelFile,
     FigureFile,
+    HtmlReportFile,
     ModelFile,
     ReportFile,
-    _CalibratedFile,
-    _HtmlReportFile,
 )
-from ._types import (
+from .values import (
     ANGSTROM,
     BY_ELEMENT,
     CHARGES,
@@ -28,8 +28,9 @@ from ._types import (
     KELVIN,
     SECONDS,
     TEXT,
+    Elements,
+    Rising,
 )
-from .values import Elements, Rising
 
 Parser = argparse.ArgumentParser
 Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
@@ -72,7 +73,7 @@ _SHARED: dict[str, dict[str, Any]] = {
         "help": "temperatures in K",
     },
     "--report": {
-        **{"type": _HtmlReportFile, "metavar": "FILE.html"},
+        **{"type": HtmlReportFile, "metavar": "FILE.html"},
         "help": "write a web page with results, methods and references",
     },
     "--style": {"metavar": "STYLE", "help": "matplotlib style of the figure: a name or a file"},
@@ -102,7 +103,7 @@ def add_figure(add: Add, what: str) -> None:
     add_shared(add, "--style")
 
 
-def _add_view(parser: Parser) -> None:
+def add_diagram_view(parser: Parser) -> None:
     """Add the options for the figure of a binary phase diagram."""
     add = parser.add_argument_group("figure of a T–x diagram").add_argument
     add("--celsius", action="store_true", help="temperatures in °C")
@@ -143,7 +144,7 @@ KINDS = {
     "water": ("water with quantum nuclei", "ipi/water.xml ipi/water.xyz ipi/heavy_water.xyz"),
 }
 _CODES = ("espresso", "vasp", "cp2k", "gpaw", "aims")  # each has a file in inputs/runs/dft
-_FOUNDATION_MODELS = ("diep", "sevennet", "mace", "chgnet")  # these too
+FOUNDATION_MODELS = ("diep", "sevennet", "mace", "chgnet")  # these too
 
 
 def add_new(parser: Parser, add: Add) -> None:
@@ -155,7 +156,7 @@ def add_new(parser: Parser, add: Add) -> None:
     parser.usage = "%(prog)s KIND [folder] [options]"
     parser.add_argument("kind", choices=KINDS, metavar="KIND", help="kind of run, see below")
     parser.add_argument("folder", nargs="?", default=".", help="where to write [here]")
-    codes = *_CODES, *_FOUNDATION_MODELS
+    codes = *_CODES, *FOUNDATION_MODELS
     add(
         "--code",
         choices=codes,
@@ -164,7 +165,7 @@ def add_new(parser: Parser, add: Add) -> None:
     )
     add(
         "--start",
-        choices=_FOUNDATION_MODELS,
+        choices=FOUNDATION_MODELS,
         metavar="M",
         help="for phases: a foundation model that explores before the code",
     )
@@ -353,7 +354,7 @@ def add_calibrate(parser: Parser, add: Add) -> None:
     add("model", metavar="MODEL", help="committee of 4 members or more")
     add("heldout", metavar="HELDOUT.extxyz", help="structures that no member was trained on")
     written = "file to write; a Python file, unless MODEL is one metatomic file"
-    add("-o", "--output", required=True, type=_CalibratedFile, metavar="OUT", help=written)
+    add("-o", "--output", required=True, type=CalibratedFile, metavar="OUT", help=written)
     fitted = "the files of its `quorum fit`: draw new members, which differ in all weights"
     add("--data", nargs="+", default=[], metavar="FILE", help=fitted)
     add_shared(add, "--energy-key", "--forces-key", "--device", "--extensions")
@@ -546,7 +547,7 @@ def add_phases(parser: Parser, add: Add) -> None:
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")
     add_shared(add, "--report")
-    _add_view(parser)
+    add_diagram_view(parser)
 
 
 def add_pin(parser: Parser, _: Add) -> None:

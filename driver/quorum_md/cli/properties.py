@@ -9,23 +9,23 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._io.outputs import TableFile
-from .._messages.checks import expect
 from ..analysis.free_energy import free_energies_of, scanned_melting_point
 from ..analysis.transport import transport_of
 from ..averages import FreeEnergies, MeltingPoint
-from ..averages._few_members import read_calibration
-from ..averages._result import is_bound
-from ..averages.free_energy import _describe_members, _members_for_json, shifted_melting_point
+from ..averages.free_energy import describe_members, members_for_json, shifted_melting_point
+from ..averages.members import read_calibration
+from ..averages.result import is_bound
+from ..base.checks import expect
+from ..base.outputs import TableFile
 from ..errors import QuorumError
 from ..figures import DARK, save
-from ..figures._conductivity import conductivity_figure
+from ..figures.conductivity import conductivity_figure
 from ..figures.draw import figure
 from ..figures.series import Averages, as_text
 from ..magnetism import curie_temperature, read_couplings
-from ..pinning._inner import both_errors
-from ..structures.read import _read_without_options
-from . import _spin_dynamics, write_report
+from ..pinning.report import both_errors
+from ..structures.read import read_without_options
+from . import spin_dynamics, write_report
 
 
 def run_free_energy(args: argparse.Namespace) -> None:
@@ -38,13 +38,13 @@ def run_free_energy(args: argparse.Namespace) -> None:
     else:
         result = _shifted(args)
     calibrated = read_calibration(result.origin, Path(args.scan or args.files[0]).parent)
-    report = _members_for_json(result, calibrated)
+    report = members_for_json(result, calibrated)
     if isinstance(result, FreeEnergies):
         lines = _energies(result, args)
         report["per_atom"] = args.atoms is not None
     else:
         lines = _melting(result)
-    lines += [f"  {line}" for line in _describe_members(result, calibrated)]
+    lines += [f"  {line}" for line in describe_members(result, calibrated)]
     if not write_report(args.json, report):
         print("\n".join([*lines, *(f"  {reason}" for reason in report["reasons"])]))
 
@@ -136,11 +136,11 @@ def run_curie(args: argparse.Namespace) -> None:
         if not length > 0:
             raise QuorumError("--easy-axis: its direction is 0 0 0; expected K X Y Z")
         axis = 1e-3 * size * np.outer(direction, direction) / length**2
-    dynamics = _spin_dynamics.is_asked_for(args)
-    atoms = None if args.structure is None else _read_without_options(args.structure, "-1")[0]
+    dynamics = spin_dynamics.is_asked_for(args)
+    atoms = None if args.structure is None else read_without_options(args.structure, "-1")[0]
     couplings = read_couplings(args.couplings, atoms, args.magnetic)
     if dynamics:
-        _spin_dynamics.run(args, couplings, axis)
+        spin_dynamics.run(args, couplings, axis)
         return
     magnet = curie_temperature(
         couplings,

@@ -9,29 +9,26 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._io.outputs import FigureFile, TableFile
-from .._messages.checks import expect
-from .._messages.limits import FIGURE_WIDTH_MM, at_most
-from .._parsing.commas import split_numbers
-from .._report.reweight import averages_page
 from ..analysis import Section, averages_of, load_runs, report_of
-from ..analysis._reports import as_json, is_diagram, is_report, read_report, report_of_every_state
-from ..analysis._sections import misses, trajectory_of_each
+from ..analysis.reports import as_json, is_diagram, is_report, read_report, report_of_every_state
+from ..analysis.sections import misses, trajectory_of_each
 from ..averages.explain import explain
+from ..base.checks import FIGURE_WIDTH_MM, at_most, expect
+from ..base.outputs import FigureFile, TableFile
+from ..base.values import split_numbers
 from ..errors import QuorumError, warn
-from ..exchange._inner import figure as exchange_figure
-from ..exchange._inner import read_exchange
+from ..exchange.records import read_exchange
+from ..exchange.report import figure as exchange_figure
 from ..figures import draw, save, series
 from ..figures.average import figure, unit_symbol
 from ..observables import load_function
-from ..runs.find import find_run
-from ..runs.read import kind_of
+from ..runs.read import find_run, kind_of
 from ..runs.records import write_records
 from ..runs.run import Run
 from . import write_report
-from ._locate import check_options, run_locate
-from ._page_option import asks_for_page, write_page
-from ._view_option import NAMES, collect_view_options
+from .html.reweight import averages_page
+from .locate import check_options, run_locate
+from .output_options import NAMES, asks_for_page, collect_view_options, write_page
 from .table import columns, footer, table
 
 
@@ -41,7 +38,7 @@ def run_reweight(args: argparse.Namespace) -> int:
     expect(good, "--require", args.require, "an error in the unit of the table")
     check_options(args)
     if args.locate is not None:
-        return run_locate(args, runs_of(args), _reading(args))
+        return run_locate(args, runs_of(args), reading(args))
     figures = _figures(args.plot, [f"{kelvin:g}K" for kelvin in args.at_temperature or ()])
     function = None if args.function is None else load_function(args.function)
     runs, files = runs_of(args), args.trajectory or ()
@@ -58,7 +55,7 @@ def run_reweight(args: argparse.Namespace) -> int:
         order=args.order or 1,
         units=args.units,
         timestep_fs=args.timestep,
-        reading=_reading(args),
+        reading=reading(args),
         per_atom=args.per_atom,
         per_molecule=args.per_molecule,
     )
@@ -175,7 +172,7 @@ def _split_member_run(words: Sequence[str], args: argparse.Namespace) -> tuple[i
     return int(words[0]), words[1:]
 
 
-def _reading(args: argparse.Namespace) -> dict[str, Any]:
+def reading(args: argparse.Namespace) -> dict[str, Any]:
     """Keywords of `Trajectory` for what the files of --trajectory do not say."""
     cell = stated_cell(args.cell)
     return {
@@ -203,8 +200,8 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
 
 def _plot_diagram(args: argparse.Namespace) -> None:
     from ..diagram import Diagram
-    from ..diagram._output.figure import make_figure
-    from ..diagram._output.view import View
+    from ..diagram.output.figure import make_figure
+    from ..diagram.output.view import View
 
     for key in ("at", "part", "atoms", "per_atom", "per_molecule", "label", "ylabel"):
         if getattr(args, key):
@@ -225,7 +222,7 @@ def _plot_diagram(args: argparse.Namespace) -> None:
 def _read_diagrams(args: argparse.Namespace) -> dict[str, dict[str, Any]]:
     """Return the JSON of each diagram among the files, with the transitions of its own figure."""
     from ..diagram import Diagram
-    from ..diagram._output.selection import collect_transitions
+    from ..diagram.output.selection import collect_transitions
 
     contents = {file: read_report(file) for file in args.files if is_report(file)}
     contents = {file: content for file, content in contents.items() if is_diagram(content)}

@@ -5,10 +5,10 @@ import io
 
 import ase.io
 
-from .._io.outputs import SelectionFile
-from .._messages.checks import expect
 from ..analysis.select import select_frames
-from .reweight import _reading, runs_of
+from ..base.checks import expect
+from ..base.outputs import SelectionFile
+from .reweight import reading, runs_of
 
 
 def run_select(args: argparse.Namespace) -> None:
@@ -23,7 +23,7 @@ def run_select(args: argparse.Namespace) -> None:
         trajectories=args.trajectory or (),
         candidates=args.candidates or (),
         timestep_fs=args.timestep,
-        reading=_reading(args),
+        reading=reading(args),
     )
     text = io.StringIO()
     ase.io.write(text, frames, format="extxyz")

@@ -14,8 +14,8 @@ from typing import Any
 
 from tqdm import tqdm
 
-from .._io.files import STOPPED, with_digests
-from .._messages.checks import expect
+from ..base.checks import expect
+from ..base.files import STOPPED, with_digests
 from ..errors import QuorumError
 from ..ipi import BIAS_FILE, PES_FILE
 from . import write_report
@@ -86,9 +86,13 @@ def tell(text: str) -> None:
 def run_remd(args: argparse.Namespace) -> int:
     """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
-    from .._parsing.toml_input import _names_one_gpu
-    from .._processes.mpi import run_on_all
-    from ..exchange._inner import by_replica, check_scripts, read_remd, run, status, try_states
+    from ..base.mpi import run_on_all
+    from ..base.run_file import names_one_gpu
+    from ..exchange.check import try_states
+    from ..exchange.input import check_scripts, read_remd
+    from ..exchange.records import by_replica
+    from ..exchange.report import status
+    from ..exchange.run import run
 
     if args.plan:
         _plan(args, args.input)
@@ -116,12 +120,12 @@ def run_remd(args: argparse.Namespace) -> int:
         print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
         print(loaded)
     else:
-        return run_on_all("remd", args.debug, work, _keeps_gpus=_names_one_gpu(path))
+        return run_on_all("remd", args.debug, work, _keeps_gpus=names_one_gpu(path))
     return 0
 
 
 def _plan(args: argparse.Namespace, files: list[str]) -> None:
-    from ..exchange._inner import (
+    from ..exchange.report import (
         heat_capacities,
         ladder_of_heat_capacity,
         ladder_of_statistics,
@@ -151,21 +155,13 @@ def _plan(args: argparse.Namespace, files: list[str]) -> None:
 def run_pin(args: argparse.Namespace) -> int:
     """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
-    from .._parsing.toml_input import _names_one_gpu
-    from .._processes.mpi import run_on_all
+    from ..base.mpi import run_on_all
+    from ..base.run_file import names_one_gpu
     from ..pinning import analyse, run
-    from ..pinning._inner import (
-        check_folder,
-        cost,
-        describe,
-        draw,
-        lines,
-        list_jobs,
-        make_ready,
-        numbers,
-        read_pin,
-        warn_of_changes,
-    )
+    from ..pinning.input import read_pin
+    from ..pinning.prepare import cost, describe, list_jobs, make_ready
+    from ..pinning.report import draw, lines, numbers
+    from ..pinning.unchanged import check_folder, warn_of_changes
 
     if args.step == "analyse":
         folder = path
@@ -205,4 +201,4 @@ def run_pin(args: argparse.Namespace) -> int:
     if args.list or args.check:
         return look()
     task = look if args.plan else work
-    return run_on_all("pin", args.debug, task, _keeps_gpus=_names_one_gpu(path))
+    return run_on_all("pin", args.debug, task, _keeps_gpus=names_one_gpu(path))

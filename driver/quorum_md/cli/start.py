@@ -13,15 +13,16 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from .._io.files import write_atomically, writing
-from .._processes import native, plumed
-from .._processes.launcher import make_rank_environment
-from .._processes.native import find_compiler, installed_version
-from .._processes.programs import how_to_install_lammps, n_cores, search_path
 from .._version import __version__
+from ..base import native, plumed
+from ..base.files import write_atomically, writing
+from ..base.launch import make_rank_environment
+from ..base.native import find_compiler, installed_version
+from ..base.programs import how_to_install_lammps, n_cores, search_path
 from ..errors import QuorumError
-from ..lammps import _program, plugin
-from .options import _FOUNDATION_MODELS, KINDS
+from ..lammps import plugin
+from ..lammps import program as lammps_program
+from .options import FOUNDATION_MODELS, KINDS
 
 # the command that runs a kind, by the start of the path of its first file
 _COMMANDS = {
@@ -48,9 +49,7 @@ def run_new(args: argparse.Namespace) -> None:
     print(first, *others, sep="\n")
     inside = "" if args.folder == "." else f"cd {shlex.quote(args.folder)} && "
     if formula:
-        settings = (
-            "" if code in _FOUNDATION_MODELS else "Put your paths and settings into dft.py.\n"
-        )
+        settings = "" if code in FOUNDATION_MODELS else "Put your paths and settings into dft.py.\n"
         print(f"\n{settings}Check:   {inside}quorum phases {first.name} --check --dft")
         print(f"Run it:  {inside}quorum phases {first.name} --plot phases.png")
         return
@@ -72,7 +71,7 @@ def run_new(args: argparse.Namespace) -> None:
         print(f"Then:    {following}")
 
 
-def _inputs() -> Path:
+def find_templates() -> Path:
     """The folder of the templates, in an installed package or in a checkout."""
     package = Path(__file__).resolve().parents[1]
     return next(p for p in (package / "inputs", package.parents[1] / "inputs") if p.is_dir())
@@ -95,11 +94,11 @@ def write_inputs(
         raise QuorumError("--formula: is missing; give one such as MgO, or two elements as Ni-Al")
     if start and start == code:
         raise QuorumError(f"--start: got {start}, as --code has; give a better reference as --code")
-    inputs = _inputs()
+    inputs = find_templates()
     files = {Path(folder, Path(name).name): inputs / name for name in KINDS[kind][1].split()}
     if code:
         names = {f"{kind}.toml": f"runs/dft/{kind}.toml", "dft.py": f"runs/dft/{code}.py"}
-        if code not in _FOUNDATION_MODELS:
+        if code not in FOUNDATION_MODELS:
             names |= {"label.py": "runs/dft/label.py", "dft.sh": "slurm/dft.sh"}
             if kind == "phases":
                 names["phases_dft.sh"] = "slurm/phases_dft.sh"
@@ -111,10 +110,10 @@ def write_inputs(
         files = own if formula else files | own
     texts = {x: path.read_text("utf-8").replace("../plumed/", "") for x, path in files.items()}
     if formula:
-        from .._from_dft._inner import for_formula
+        from ..learning.diagrams.template import for_formula
 
         given = texts[first := next(iter(texts))], formula, structure.lower()
-        texts[first] = for_formula(*given, has_k_points=code not in _FOUNDATION_MODELS)
+        texts[first] = for_formula(*given, has_k_points=code not in FOUNDATION_MODELS)
         if start:
             texts[first] = re.sub(r"# (start = \S+)", r"\1  ", texts[first])
     if existing := [str(file) for file in files if file.exists()]:
@@ -222,11 +221,11 @@ def _lammps() -> str:
     program = shutil.which("lmp", path=search_path())
     if program is None:
         return f"not installed; {how_to_install_lammps()}"
-    version = installed_version("lammps") if plugin._has_wheel() else None
-    version = version or f"{_program.ask(Path(program)).release}, {program}"
-    if (folder := plugin._usable_folder()) is None:
+    version = installed_version("lammps") if plugin.has_wheel() else None
+    version = version or f"{lammps_program.ask(Path(program)).release}, {program}"
+    if (folder := plugin.usable_folder()) is None:
         return f"{version}, without pair_style quorum; run `quorum lammps build`"
-    from ..lammps._trial import try_plugin
+    from ..lammps.trial import try_plugin
 
     try:
         try_plugin(Path(program), str(folder))
@@ -253,13 +252,13 @@ def run_lammps(args: argparse.Namespace) -> int:
         raise QuorumError(f"{option}: is for `quorum lammps build`; add build, or leave it out")
     named = f" --lmp {shlex.quote(lmp)}" if lmp else ""
     if args.action == "build":
-        if shared and not (lmp or plugin._has_wheel() or plugin._own_program()):
-            native._share(plugin._build_for_python())
-            print(f"no LAMMPS is found; the libraries for i-PI and ASE are in {native._SHARED}")
+        if shared and not (lmp or plugin.has_wheel() or plugin.own_program()):
+            native.share(plugin.build_for_python())
+            print(f"no LAMMPS is found; the libraries for i-PI and ASE are in {native.SHARED}")
             return 0
         say = partial(print, file=sys.stderr)
         plugin.build(args.force, say, lmp=lmp, source=source, shared=shared)
-    folder = plugin._usable_folder(lmp)
+    folder = plugin.usable_folder(lmp)
     if args.action == "path":
         if folder is None:
             raise QuorumError(f"the LAMMPS plugin is not built; run `quorum lammps build{named}`")
@@ -281,13 +280,15 @@ def run_lammps(args: argparse.Namespace) -> int:
 
 def _print_tools(lmp: str | None) -> None:
     """Print the programs and packages from which the plugin is built."""
-    path = plugin._own_program(lmp)
+    path = plugin.own_program(lmp)
     for name in plugin.NEEDED[1:] if path else (*plugin.NEEDED, "mpich"):
         print(f"{name:18}{plugin.installed_version(name) or 'not installed'}")
     print(f"{'C++ compiler':18}{' '.join(find_compiler() or ['not found'])}")
     if path is None:
         print(f"{'mpi.h':18}{plugin.find_mpi_header() or 'not found'}")
         return
-    program = _program.ask(path)
-    headers = _program.own_headers(program) or "none of its own: from pip's wheel, or --source DIR"
+    program = lammps_program.ask(path)
+    headers = (
+        lammps_program.own_headers(program) or "none of its own: from pip's wheel, or --source DIR"
+    )
     print(f"{'lammps':18}{program.release}, {path}\n{'headers':18}{headers}")

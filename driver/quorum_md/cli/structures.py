@@ -7,11 +7,11 @@ from typing import Any
 
 import numpy as np
 
-from .._io.outputs import BiasForcesFile, PageFile
-from .._messages.checks import at_least
 from ..analysis.score import score
+from ..base.checks import at_least
+from ..base.outputs import BiasForcesFile, PageFile
 from ..errors import QuorumError
-from ..figures._page import page_of
+from ..figures.page import page_of
 from ..models import load_potential
 from ..models.load import several
 from ..order_parameters import open_variables

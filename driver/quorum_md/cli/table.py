@@ -6,8 +6,14 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from .._io.files import with_digests
-from .._messages.reasons import (
+from ..analysis.sections import Section, describe_members, notes_on
+from ..averages.explain import second_order
+from ..averages.result import is_bound, rounded
+from ..averages.reweighting import Reweighted
+from ..averages.verdict import severity
+from ..base.arrays import Array
+from ..base.files import with_digests
+from ..base.reasons import (
     CURED_BY_LENGTH,
     OF_MEMBERS,
     Detail,
@@ -18,15 +24,8 @@ from .._messages.reasons import (
     full_sentences,
     kind_of,
 )
-from .._messages.text_table import aligned
-from .._physics.unit_symbols import split_per
-from ..analysis._sections import Section, describe_members, notes_on
-from ..arrays import Array
-from ..averages._result import is_bound
-from ..averages._rounding import rounded
-from ..averages.explain import second_order
-from ..averages.reweighting import Reweighted
-from ..averages.verdict import severity
+from ..base.text_table import aligned
+from ..base.unit_symbols import split_per
 from ..figures.average import label
 from ..runs.run import HEAT_CAPACITY, Observable
 
@@ -95,7 +94,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
             row, kinds = (observable.name, section.name), {*map(kind_of, full_reasons(result))}
             if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
                 standing += [row] if section.frames.reference_name == "mean" else []
-            for reason in _select_reasons(result):
+            for reason in select_reasons(result):
                 key = reason.kind if reason.kind in CURED_BY_LENGTH | OF_MEMBERS else reason
                 alike.setdefault(key, []).append((reason, *row))
     lines = []
@@ -108,10 +107,10 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
     if standing:
         text = "the mean and its sampling error stand; only the model error is in doubt"
         lines.append(f"{_named(standing, sections)}: {text}")
-    return _wrapped(["", *lines]) if lines else []
+    return wrapped(["", *lines]) if lines else []
 
 
-def _select_reasons(result: Reweighted) -> list[Reason]:
+def select_reasons(result: Reweighted) -> list[Reason]:
     """Return the reasons that others do not imply; at least one of them explains the verdict."""
     reasons = [*map(as_reason, full_reasons(result))]
     kinds = {x.kind for x in reasons}
@@ -207,10 +206,10 @@ def footer(sections: Sequence[Section], *, default: bool, verbose: bool = True) 
     for line in dict.fromkeys(line for own in facts.values() for line in own):
         where = [name for name, own in facts.items() if line in own]
         lines.append(line if len(where) == len(facts) else f"{', '.join(where)}: {line}")
-    return _wrapped(lines)
+    return wrapped(lines)
 
 
-def _wrapped(lines: Sequence[str]) -> list[str]:
+def wrapped(lines: Sequence[str]) -> list[str]:
     wrap = textwrap.TextWrapper(_WIDTH, subsequent_indent="  ")
     wrap.break_long_words = wrap.break_on_hyphens = False
     wrapped = [part for line in lines for part in wrap.wrap(line) or [""]]

@@ -7,8 +7,8 @@
 `quorum_md.phase_diagram` computes one. This package itself needs no engine and no run folder.
 """
 
-from ._diagram import Diagram
-from ._results import (
+from .diagram import Diagram
+from .results import (
     Comparison,
     MeltingRange,
     MetastablePhase,

@@ -4,6 +4,6 @@ Configurations (positions, cell, elements, momenta) move between thermodynamic s
 their thermostats, biases, random numbers and files, stay.
 """
 
-from .._physics.ladders import SCHEMES, Exchange, Mixing, plan, statistics_table
+from ..averages.ladders import SCHEMES, Exchange, Mixing, plan, statistics_table
 
 __all__ = ["SCHEMES", "Exchange", "Mixing", "plan", "statistics_table"]

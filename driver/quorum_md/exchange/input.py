@@ -12,8 +12,17 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
-from .._io.files import read_json, sha256_of
-from .._material.potential import (
+from ..averages.ladders import SCHEMES, check_size, geometric
+from ..base import checks
+from ..base.checks import at_least, at_most, duration_s, expect, one_of
+from ..base.files import read_json, sha256_of
+from ..base.reasons import Problem
+from ..base.run_file import InputFile, read_file
+from ..base.spellings import Spellings
+from ..base.values import Element, FilePath, either, path
+from ..errors import QuorumError
+from ..lammps import scripts
+from ..lammps.potential import (
     ATOM_STYLES,
     DrivenBy,
     ForceField,
@@ -21,23 +30,13 @@ from .._material.potential import (
     read_force_field,
     with_elements,
 )
-from .._messages import limits
-from .._messages.checks import at_least, duration_s, expect, one_of
-from .._messages.limits import at_most
-from .._messages.reasons import Problem
-from .._parsing.spellings import Spellings
-from .._parsing.toml_input import InputFile, read_file
-from .._parsing.values import Element, FilePath, either, path
-from .._physics.ladders import SCHEMES, _check_size, geometric
-from ..errors import QuorumError
-from ..lammps import scripts
 from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import PlumedVariable
-from ..runs._plumed_input import read_facts
-from ..runs.lammps._fix_styles import Role, list_styles
-from ..runs.lammps.log import _RUNS
+from ..runs.lammps.fix_styles import Role, list_styles
+from ..runs.lammps.log import RUNS
 from ..runs.lammps.script import Script as Settings
 from ..runs.lammps.script import after
+from ..runs.plumed import read_facts
 from ..units import LAMMPS_UNITS
 
 # LAMMPS variables that every script gets, besides those of [lammps] variables. `seed` changes at
@@ -72,9 +71,9 @@ class States:
             raise QuorumError(
                 "temperatures_K: expected temperatures_K, or in its place lowest_K, highest_K and n"
             )
-        at_most("temperatures_K", len(self.temperatures_K), limits.STATES, "states")
+        at_most("temperatures_K", len(self.temperatures_K), checks.STATES, "states")
         if self.n:
-            at_most("n", self.n, limits.STATES, "states")
+            at_most("n", self.n, checks.STATES, "states")
             at_least("n", self.n, 2)
             ends_K = self.lowest_K, self.highest_K
             ladder = geometric(min(ends_K), max(ends_K), self.n)
@@ -216,7 +215,7 @@ class RemdInput:
 
     def __post_init__(self) -> None:
         n = len(self.states.temperatures_K)
-        _check_size(n, self.exchange.scheme, self.exchange.per_attempt)
+        check_size(n, self.exchange.scheme, self.exchange.per_attempt)
 
 
 RemdFile = InputFile[RemdInput]
@@ -229,7 +228,7 @@ def read_remd(path: str) -> RemdFile:
 
 # --- LAMMPS scripts of the user -------------------------------------------------------------------
 # LAMMPS reports what it does not understand. The checks here concern the files and energies of the
-# commands. `_rehearsal` judges what they do to the atoms.
+# commands. `rehearsal` judges what they do to the atoms.
 
 # output files of commands and fixes: the position of the name, or the words that precede it
 _APPEND = ("file", "append")
@@ -257,7 +256,7 @@ def check_scripts(file: RemdFile) -> RemdFile:
     Raises:
         QuorumError: commands that would silently go wrong.
     """
-    states, script = file.settings.states, _Script(file)
+    states, script = file.settings.states, StateScript(file)
     scripts.check_folder(file)
     structure = script_lines(file, "structure")
     for key, lines in (("structure", structure), ("script", script.lines)):
@@ -314,7 +313,7 @@ def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
     """
     name = getattr(file.settings.lammps, key)
     lines = scripts.read_script(file.place, name, f"{file.path}: [lammps]: {key}")
-    if key != "script" or (potential := _potential_of(file)) is None:
+    if key != "script" or (potential := potential_of(file)) is None:
         return lines
     taken = {"pair_style": potential.name, "mass": "masses_Da" if potential.table.masses_Da else ""}
     for line in lines:
@@ -324,7 +323,7 @@ def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
     return [*(potential.lines if potential.table.script else potential.source), *lines]
 
 
-def _potential_of(file: RemdFile) -> ForceField | None:
+def potential_of(file: RemdFile) -> ForceField | None:
     """The potential of [potential], if that table has one; raises `QuorumError`."""
     own, elements = file.settings.potential, file.settings.lammps.elements
     if not own._is_given:
@@ -351,12 +350,12 @@ def _potential_of(file: RemdFile) -> ForceField | None:
     return read_force_field(file, table, "remd")
 
 
-def _list_before_box(file: RemdFile) -> list[str]:
+def list_before_box(file: RemdFile) -> list[str]:
     """Return the commands that a restart file does not keep, and that must come before it."""
-    if potential := _potential_of(file):
+    if potential := potential_of(file):
         return potential.early
     lines = script_lines(file, "structure")
-    return scripts._list_early([x for x in lines if x.words[0] not in scripts.BEFORE_BOX])
+    return scripts.list_early([x for x in lines if x.words[0] not in scripts.BEFORE_BOX])
 
 
 def script_identity(file: RemdFile) -> dict[str, str]:
@@ -365,7 +364,7 @@ def script_identity(file: RemdFile) -> dict[str, str]:
     These are the commands and variables of the script, and the files that it names. They must not
     change when a run is continued.
     """
-    script = _Script(file)
+    script = StateScript(file)
     law = f"{scripts.law_of(script.lines)}\n{sorted(file.settings.lammps.variables.items())}"
     commands = [
         replace(line, text=text)
@@ -425,16 +424,16 @@ def _written(line: scripts.Line) -> Iterator[tuple[str, str]]:
 
 def _fill(text: str, values: dict[str, str]) -> str:
     """Put the values of variables into a text, and remove its quotes."""
-    return scripts._substitute(text, values).strip("\"'")
+    return scripts.substitute(text, values).strip("\"'")
 
 
-class _Script:
+class StateScript:
     """The script of the run, with the variables of each state."""
 
     def __init__(self, file: RemdFile) -> None:
         lammps, states = file.settings.lammps, file.settings.states
         self.file, self.lines = file, script_lines(file)
-        potential = _potential_of(file)
+        potential = potential_of(file)
         self._of_potential = potential.lines if potential else ()
         self._values: list[dict[str, str]] = []  # variables of each state
         for s, kelvin in enumerate(states.temperatures_K):
@@ -465,7 +464,7 @@ class _Script:
     def problems(self, line: scripts.Line) -> Iterator[str]:
         """Problems of a command at checkpoints or exchanges, as sentences; some are empty."""
         words = line.words
-        if words[0] in _RUNS:  # a rehearsal would wait for all its steps
+        if words[0] in RUNS:  # a rehearsal would wait for all its steps
             yield f"`{words[0]}` would be done again after every checkpoint; move it to `structure`"
         if words[0] == "fix" and len(words) > 3:
             yield from self._fix_problems(words)

@@ -14,19 +14,19 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .._parsing.spellings import name_of
-from .._processes.crashes import crash_as_error
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.crashes import crash_as_error
+from ..base.spellings import name_of
 from ..errors import QuorumError
-from ..lammps._forces import read_forces, write_forces
-from ..lammps._snapshot import ScriptWatch
+from ..lammps.loaded_system import ScriptWatch
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, X
-from ..runs._exchange_swaps import LOG
+from ..lammps.restart_forces import read_forces, write_forces
+from ..runs.records import LOG
 from ..units import thermal_energy_eV
-from ._probe import StateProbes
-from ._rehearsal import Judgement, judge, observe, rehearse
-from .input import VARIABLES, RemdFile, _list_before_box, _potential_of, members_of, script_lines
+from .input import VARIABLES, RemdFile, list_before_box, members_of, potential_of, script_lines
+from .probe import StateProbes
 from .records import read_header
+from .rehearsal import Judgement, judge, observe, rehearse
 
 
 class Layout:
@@ -99,7 +99,7 @@ _SAME_KT, _SAME_RELATIVE = 0.01, 1e-6
 _OFF_FACES = 1e-8  # of each cell vector; far more than a barostat adds up by rounding
 
 
-def _describe_crash(job: str) -> QuorumError:
+def describe_crash(job: str) -> QuorumError:
     """Return the error for a crash of LAMMPS in a state, or in the work between two attempts."""
     return QuorumError(
         f"{job}: LAMMPS has crashed, as when an atom flies off; the last checkpoint is kept, so "
@@ -152,8 +152,8 @@ class LammpsStates:
         self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: {title}", key=key)
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
         commands = [line.words for line in script_lines(file)]
-        potential = _potential_of(file)
-        before = tuple(_list_before_box(file))
+        potential = potential_of(file)
+        before = tuple(list_before_box(file))
         before_structure = tuple(x for x in before if x.startswith("atom_modify") and "$" not in x)
         self._is_probed = False
         self._file_notes: list[str] = []  # on the files of the potential, once it is probed
@@ -290,7 +290,7 @@ class LammpsStates:
     def advance(self, steps: int) -> list[Sample]:
         """Run some steps of dynamics in all states, and return a sample of each."""
         for replica in self.replicas.values():
-            with crash_as_error(_describe_crash(replica.label)):
+            with crash_as_error(describe_crash(replica.label)):
                 replica.advance(steps)
         return self._everywhere(Replica.sample)
 

@@ -24,23 +24,29 @@ from typing import TYPE_CHECKING, Any, TextIO
 import numpy as np
 import numpy.typing as npt
 
-from .._io.files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
-from .._io.tables import Column, PathLike, Table
-from .._parsing.toml_input import from_table
-from .._physics.ladders import reduced_energies
+from ..averages.ladders import reduced_energies
+from ..base.files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
+from ..base.run_file import from_table
+from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
-from ..runs._bias_actions import add_biases
-from ..runs._departures import Departure, of_looks, up_to
-from ..runs._exchange_swaps import LOG, SWAPS_PER_ATOM, add_logged_facts
-from ..runs._windows import ENERGY_IN_WINDOWS
-from ..runs.records import open_record, write_dataset, write_records
+from ..runs.bias_actions import add_biases
+from ..runs.departures import Departure, of_looks, up_to
+from ..runs.records import (
+    LOG,
+    SWAPS_PER_ATOM,
+    add_logged_facts,
+    open_record,
+    write_dataset,
+    write_records,
+)
 from ..runs.run import REPLICA, Bias, ColumnRoles, Run
+from ..runs.windows import ENERGY_IN_WINDOWS
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 
 if TYPE_CHECKING:
     import h5py
 
-    from ._windows import StateBiases
+    from .windows import StateBiases
 
 
 JournalRows = npt.NDArray[np.void]
@@ -304,13 +310,13 @@ def write_exchange_records(
         run = replace(run, doubts=_doubts, notes=(*run.notes, *_notes))
         runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
         if _biases:
-            runs[state] = _add_window(runs[state], _biases, rows, state)
+            runs[state] = add_window(runs[state], _biases, rows, state)
     # the counts are in the columns already
     runs = [replace(run, _swaps=None) for run in add_logged_facts(runs, Path(path).parent)]
     write_records(path, runs, more)
 
 
-def _add_window(run: Run, biases: StateBiases, rows: JournalRows, state: int) -> Run:
+def add_window(run: Run, biases: StateBiases, rows: JournalRows, state: int) -> Run:
     """Return a state with its own biases and, if it is a window, its energies in the others."""
     run = add_biases(run, biases.by_state[state])
     if not biases.are_windows:
@@ -331,7 +337,7 @@ def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Dep
         return ()
 
 
-def _list_first_departure(folder: Path, header: JournalHeader) -> list[str]:
+def list_first_departure(folder: Path, header: JournalHeader) -> list[str]:
     """Return a warning on the first state that has left the data of its model, if any has."""
     for state, kelvin in enumerate(header.temperatures_K):
         if departures := _departures_of(folder, header, state):

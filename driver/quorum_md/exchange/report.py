@@ -13,27 +13,27 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._io.files import read_json, write_atomically
-from .._physics import ladders
-from .._physics.ladders import Exchange, Mixing
-from ..arrays import Array
+from ..averages import ladders
 from ..averages.ensemble import reference_energies
+from ..averages.ladders import Exchange, Mixing
 from ..averages.timeseries import variance_of_mean
+from ..base.arrays import Array
+from ..base.files import read_json, write_atomically
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, colors, legend, new_panels, plain, style
-from ..figures._colors import series_color
-from ..lammps._probe import read_warnings
-from ..runs._exchange_swaps import add_logged_facts
-from ..runs._relaxation import LEAST_SWAPS
+from ..figures.draw import series_color
+from ..lammps.probe import read_warnings
 from ..runs.ipi import load_run
-from ..runs.ipi_files import read_properties
+from ..runs.ipi.files import read_properties
 from ..runs.read import Request, kind_of, read_runs
+from ..runs.records import add_logged_facts
+from ..runs.relaxation import LEAST_SWAPS
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 from .records import (
     NAME,
     JournalHeader,
     JournalRows,
-    _list_first_departure,
+    list_first_departure,
     read_rows,
     reduced_matrix,
     state_run,
@@ -113,7 +113,7 @@ def status(folder: Path, attempts: int) -> str:
         *_wrong_temperatures(header, rows, means),
         conclusion(folder, header, exchange, mixing),
         *_frozen_order(folder, header, rows),
-        *_list_first_departure(folder, header),
+        *list_first_departure(folder, header),
         _time_left(folder, len(rows), attempts),
     ]
     return "\n".join([*lines, ""])

@@ -19,27 +19,27 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .._io import files
-from .._io.formats import Format
-from .._messages.checks import duration_s
-from .._messages.reasons import Reason
-from .._parsing.elements import _is_natural, _natural_Da
-from .._physics.exchange_condition import describe_stored_doubt
-from .._physics.ladders import RARE, Exchange, Mixing, plan
-from .._processes.crashes import crash_as_error
-from .._processes.mpi import same_files
-from ..arrays import Array
+from ..averages.exchange_condition import describe_stored_doubt
+from ..averages.ladders import RARE, Exchange, Mixing, plan
+from ..base import files
+from ..base.arrays import Array
+from ..base.checks import duration_s
+from ..base.crashes import crash_as_error
+from ..base.elements import has_natural_mass, look_up_mass_Da
+from ..base.files import Format
+from ..base.mpi import same_files
+from ..base.reasons import Reason
 from ..errors import QuorumError, progress, warn
-from ..lammps._probe import judge_faults, read_probes, read_warnings
+from ..lammps.probe import judge_faults, read_probes, read_warnings
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
-from ..runs._exchange_swaps import SWAPS_PER_ATOM
-from ..runs.lammps._held import judge_thermostats
-from ..runs.lammps.log import _read_script_of_state
+from ..runs.lammps.held_atoms import judge_thermostats
+from ..runs.lammps.log import read_script_of_state
+from ..runs.records import SWAPS_PER_ATOM
 from . import records
-from ._rehearsal import Judgement, describe_repetition
-from ._windows import StateBiases
 from .input import RemdFile, biases_of, files_of, script_identity
-from .layout import LammpsStates, _describe_crash
+from .layout import LammpsStates, describe_crash
+from .rehearsal import Judgement, describe_repetition
+from .windows import StateBiases
 
 
 def frame_text(
@@ -75,8 +75,8 @@ def _masses_for(path: Path, elements: Sequence[str], facts: SystemFacts) -> Sequ
     comment = ""
     with contextlib.suppress(FileNotFoundError), open(path, encoding="utf-8") as lines:
         _, comment = lines.readline(), lines.readline()
-    pairs = zip(facts.masses, map(_natural_Da, elements), strict=False)
-    is_needed = ":masses:" in comment if comment else not all(_is_natural(*x) for x in pairs)
+    pairs = zip(facts.masses, map(look_up_mass_Da, elements), strict=False)
+    is_needed = ":masses:" in comment if comment else not all(has_natural_mass(*x) for x in pairs)
     return facts.masses if is_needed else ()
 
 
@@ -196,7 +196,7 @@ def run(
     stop = files.Stop(duration_s("time_limit", file.settings.checkpoint.time_limit), began)
     this_run = _Run(file, world, tell)
     try:
-        with stop, crash_as_error(_describe_crash(f"{file.path}: set-up or exchange")):
+        with stop, crash_as_error(describe_crash(f"{file.path}: set-up or exchange")):
             return this_run.go(resume, stop)
     finally:
         this_run.close()
@@ -295,7 +295,7 @@ class _Run:
         """Refuse a thermostat that counts held atoms. Only LAMMPS knows the sizes of the groups."""
         replica = self.states.replicas[0]
         replica._lmp.flush_buffers()
-        for reason in judge_thermostats(_read_script_of_state(replica.log)):
+        for reason in judge_thermostats(read_script_of_state(replica.log)):
             if self.attempt:
                 raise self.file.error("lammps", f"script: {reason}, in another folder")
             raise self.file.error("lammps", f"script: {reason}")
@@ -494,7 +494,7 @@ class _Run:
     def _warn_of_departures(self, header: records.JournalHeader) -> None:
         """Pass on the first warning that a state has left the data; LAMMPS has no screen here."""
         if not self._has_warned:
-            for warning in records._list_first_departure(self.folder, header):
+            for warning in records.list_first_departure(self.folder, header):
                 self.tell(warning)
                 self._has_warned = True
 

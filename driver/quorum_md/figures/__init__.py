@@ -9,19 +9,58 @@ import io
 import re
 import warnings
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._io.outputs import FigureFile
+from ..base.outputs import FigureFile
 from ..errors import QuorumError, warn
-from ._fonts import add_fallback_fonts
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure, SubFigure
 
+
+# --------------------------------------------------------------------------------------------------
+# Fonts for labels in scripts that the font of a figure lacks, such as Chinese.
+
+
+def add_fallback_fonts(figure: Figure) -> str:
+    """Give labels the installed fonts that have their letters; return the letters that none has."""
+    from matplotlib import font_manager
+    from matplotlib.text import Text
+
+    missing = set()
+    for label in (x for x in figure.findobj(Text) if not x.get_text().isascii()):
+        font = font_manager.get_font(font_manager.findfont(label.get_fontproperties()))
+        for letter in sorted(x for x in {*label.get_text()} if x.isalpha()):
+            if font.get_char_index(ord(letter)):
+                continue
+            if family := _find_family(letter):
+                label.set_fontfamily([*dict.fromkeys([*label.get_fontfamily(), family])])
+            else:
+                missing.add(letter)
+    return "".join(sorted(missing))
+
+
+@cache
+def _find_family(letter: str) -> str:
+    from matplotlib import font_manager
+
+    for entry in font_manager.fontManager.ttflist:
+        with suppress(OSError, RuntimeError):  # the list may be older than the files
+            is_placeholder = entry.name.startswith("Last Resort")
+            if not is_placeholder and font_manager.get_font(entry.fname).get_char_index(
+                ord(letter)
+            ):
+                return str(entry.name)
+    return ""
+
+
+# --------------------------------------------------------------------------------------------------
+# The look, sizes, colours and output that all figures share.
 
 SUFFIXES = (".png", ".pdf", ".svg")
 # colour codes of a terminal, and the characters that XML forbids
@@ -57,7 +96,7 @@ _STYLE: dict[str, Any] = {
     "agg.path.chunksize": 10_000,  # lines of a million points
 }
 # the settings of the user's styles while `style` is active; None outside it
-_USER_STYLE: ContextVar[dict[str, Any] | None] = ContextVar("own", default=None)
+USER_STYLE: ContextVar[dict[str, Any] | None] = ContextVar("own", default=None)
 
 
 def check_figure_path(path: str | Path) -> None:
@@ -65,10 +104,10 @@ def check_figure_path(path: str | Path) -> None:
     if Path(path).suffix.lower() not in SUFFIXES:
         raise QuorumError(f"{path}: expected a file name that ends in {', '.join(SUFFIXES)}")
     FigureFile(path).check()
-    _check_matplotlib(path)
+    check_matplotlib(path)
 
 
-def _check_matplotlib(path: str | Path) -> None:
+def check_matplotlib(path: str | Path) -> None:
     """Raise `QuorumError` if matplotlib, which the file `path` needs, is missing."""
     try:
         import matplotlib  # noqa: F401
@@ -85,7 +124,7 @@ def style(look: str | None = None) -> Iterator[None]:
     from matplotlib import get_data_path, matplotlib_fname, rc_context, rc_params_from_file
     from matplotlib.style import library as named_styles
 
-    if look is None and _USER_STYLE.get() is not None:
+    if look is None and USER_STYLE.get() is not None:
         yield
         return
     if look is not None and look not in named_styles and not Path(look).is_file():
@@ -99,12 +138,12 @@ def style(look: str | None = None) -> Iterator[None]:
     elif look is not None:
         settings |= rc_params_from_file(look, use_default_template=False)
     settings.pop("backend", None)
-    token = _USER_STYLE.set(settings)
+    token = USER_STYLE.set(settings)
     try:
         with rc_context(_STYLE | settings):
             yield
     finally:
-        _USER_STYLE.reset(token)
+        USER_STYLE.reset(token)
 
 
 def new_figure(width: float, height: float) -> Figure:
@@ -112,7 +151,7 @@ def new_figure(width: float, height: float) -> Figure:
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
-    size = (_USER_STYLE.get() or {}).get("figure.figsize", (width, height))
+    size = (USER_STYLE.get() or {}).get("figure.figsize", (width, height))
     figure = Figure(figsize=size, layout="constrained")
     FigureCanvasAgg(figure)
     return figure
@@ -150,7 +189,7 @@ def colors(n: int) -> list[Any]:
     """Colours for n ordered things, from dark to light, unless the user's style has its own."""
     from matplotlib import colormaps
 
-    if n == 1 or "axes.prop_cycle" in (_USER_STYLE.get() or {}):
+    if n == 1 or "axes.prop_cycle" in (USER_STYLE.get() or {}):
         return [f"C{k}" for k in range(n)]
     return [colormaps["viridis"](0.85 * k / (n - 1)) for k in range(n)]
 
@@ -194,10 +233,10 @@ def plain(text: str) -> str:
 def save(figure: Figure, path: str | Path, look: str | None = None) -> None:
     """Write a figure atomically and without a date, in the format of its suffix."""
     kind = Path(path).suffix.lower().lstrip(".")
-    FigureFile(path).write(_rendered(figure, kind, path, look))
+    FigureFile(path).write(rendered(figure, kind, path, look))
 
 
-def _rendered(figure: Figure, kind: str, path: str | Path, look: str | None = None) -> bytes:
+def rendered(figure: Figure, kind: str, path: str | Path, look: str | None = None) -> bytes:
     """A figure as "png", "pdf" or "svg", for the file `path`."""
     from matplotlib.text import Text
 

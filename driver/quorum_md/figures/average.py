@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._physics.unit_symbols import split_per, symbol
-from ..arrays import Array, Integers
-from ..averages._fluctuations import values_in_frames
-from ..averages._result import is_bound
-from ..averages._rounding import rounded
 from ..averages.expansion import frame_influence
+from ..averages.fluctuations import values_in_frames
+from ..averages.result import is_bound, rounded
 from ..averages.reweighting import Reweighted, with_mean
 from ..averages.verdict import EFFECTIVE_DOUBTFUL
+from ..base.arrays import Array, Integers
+from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError
 from ..runs.run import Observable, Run
 from . import (
@@ -32,9 +31,9 @@ from . import (
     panels_in,
     style,
 )
-from .draw import _lines, draw_curves, draw_named, names_height
+from .draw import draw_curves, draw_named, lines, names_height
 from .quantities import quantity, typeset, unit_in
-from .series import Averages, _by_unit, axes_of
+from .series import Averages, axes_of, by_unit
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -61,7 +60,7 @@ def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]
     error, and the effective samples. Named numbers and curves are drawn as by `draw.figure`.
     """
     averages = [_averages(*pair) for pair in zip(runs, results, strict=True)]
-    apart = [_by_unit(x) if x.axes and x.axes[-1].units else {} for x in averages]
+    apart = [by_unit(x) if x.axes and x.axes[-1].units else {} for x in averages]
     single = all(result.n_members == 1 for _, result in results)
     counts = [len(average.titles) if average.axes else 1 if single else 3 for average in averages]
     counts = [len(numbers) or n for numbers, n in zip(apart, counts, strict=True)]
@@ -105,7 +104,7 @@ def _draw_apart(part: SubFigure, numbers: Sequence[Averages]) -> None:
     """Draw a panel for each of several single numbers."""
     panels = panels_in(part, len(numbers))
     for ax, number in zip(panels, numbers, strict=True):
-        _lines(ax, number, "T / K")
+        lines(ax, number, "T / K")
         ax.set_ylabel(number.label)
     legend(part, panels)
 

@@ -21,6 +21,7 @@ from . import (
     GREY,
     ORANGE,
     PAGE_IN,
+    USER_STYLE,
     colors,
     legend,
     new_figure,
@@ -28,13 +29,45 @@ from . import (
     plain,
     style,
 )
-from ._colors import model_color
 from .quantities import typeset
 from .series import Averages
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure, SubFigure
+
+
+# --------------------------------------------------------------------------------------------------
+# Colours of several series in one panel. Orange is kept for the model error.
+
+_WITHOUT_ORANGE = ("C0", "C2", "C3", "C4", "C5", "black")
+MODEL_ALPHA, SAMPLING_ALPHA = 0.35, 0.45  # opacities of the bands
+
+
+def _has_own_colors() -> bool:
+    return "axes.prop_cycle" in (USER_STYLE.get() or {})
+
+
+def series_color(number: int) -> str:
+    """The colour of a series, counted from 0; a user's own colours are taken in their order."""
+    return f"C{number}" if _has_own_colors() else _WITHOUT_ORANGE[number % len(_WITHOUT_ORANGE)]
+
+
+def model_color(of_series: Any) -> Any:
+    """The colour of a series' model error: orange, or among a user's colours that of the series."""
+    return of_series if _has_own_colors() else ORANGE
+
+
+def error_bands(result: Any, color: Any) -> list[tuple[Any, dict[str, Any]]]:
+    """The model error and the sampling error of a result, each with the look of its band."""
+    return [
+        (result.model_error_or_bound, {"color": model_color(color), "alpha": MODEL_ALPHA, "lw": 0}),
+        (result.sampling_error, {"color": color, "alpha": SAMPLING_ALPHA, "lw": 0}),
+    ]
+
+
+# --------------------------------------------------------------------------------------------------
+# Averages with both errors: against temperature, by names, or as curves.
 
 _MARKS: dict[str, dict[str, Any]] = {  # markers of averages that are not ok
     "doubtful": {"marker": "o", "ms": 3.5, "mfc": "white"},
@@ -101,7 +134,7 @@ def figure(
                 if data.is_curve:
                     draw_curves(ax, data, k, against)
                 else:
-                    draw_each = _side_by_side if _is_comparison(data) else _lines
+                    draw_each = _side_by_side if _is_comparison(data) else lines
                     draw_each(ax, data, against)
                 ax.set_ylabel(label)
             legend(fig, panels, place)
@@ -132,7 +165,7 @@ def _side_by_side(ax: Axes, data: Averages, _: str) -> None:
     ax.margins(y=0.15)
 
 
-def _lines(ax: Axes, data: Averages, against: str) -> None:
+def lines(ax: Axes, data: Averages, against: str) -> None:
     """Draw averages against x, a line for each label."""
     ax.set_xlabel({"T / K": "$T$ / K", "P / GPa": "$P$ / GPa"}.get(against, against))
     labels = np.array(data.labels or [""] * len(data.x))

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from ..arrays import Array
 from ..averages.reliability import Reliability
+from ..base.arrays import Array
 from . import BLUE, DARK, GREY, PAGE_IN, legend, new_figure, new_panels, plain, save, style
 
 if TYPE_CHECKING:

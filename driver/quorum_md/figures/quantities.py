@@ -2,8 +2,8 @@
 
 import re
 
-from .._parsing.values import unit_of
-from .._physics.unit_symbols import split_per, symbol
+from ..base.unit_symbols import split_per, symbol
+from ..base.values import unit_of
 from . import plain
 
 # Symbols by the lower-case name of a column or observable. {} takes the elements or the number

@@ -12,16 +12,16 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._physics.unit_symbols import split_per, symbol
-from ..analysis._per import Per
-from ..analysis._reports import BY_PRESSURE, read_report, sections_in
-from ..analysis._sections import name_among
-from ..arrays import Array
-from ..averages._result import error_or_bound, is_bound
+from ..analysis.per import Per
+from ..analysis.reports import BY_PRESSURE, read_report, sections_in
+from ..analysis.sections import name_among
+from ..averages.result import error_or_bound, is_bound
+from ..base.arrays import Array
+from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError
 from ..observables import Axis
-from ..runs._momenta import ADVICE, FREE
 from ..runs.lammps.script import ALIASES
+from ..runs.momenta import ADVICE, FREE
 from ..runs.run import check_atoms
 from . import plain
 from .quantities import quantity
@@ -134,7 +134,7 @@ def read_series(
         data = replace(data, label=quantity(name, unit, per, part), _by_pressure=by_pressure)
         unit = f"{unit} per {per}" if per else unit
         if data.axes and data.axes[-1].units and not parts:
-            series |= {f"{label}: {key}": number for key, number in _by_unit(data).items()}
+            series |= {f"{label}: {key}": number for key, number in by_unit(data).items()}
         else:
             series[f"{label} / {unit}" if unit else label] = data
     return _picked(series, parts) if parts else series
@@ -182,7 +182,7 @@ def _number(data: Averages, k: int) -> Averages:
     )
 
 
-def _by_unit(data: Averages) -> dict[str, Averages]:
+def by_unit(data: Averages) -> dict[str, Averages]:
     """Named numbers that have a unit each, as single numbers by "name / unit"."""
     keys = (" / ".join(filter(None, x)) for x in zip(data.names, data.axes[-1].units, strict=True))
     return {key: _number(data, k) for k, key in enumerate(keys)}

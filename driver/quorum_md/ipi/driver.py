@@ -40,8 +40,8 @@ from ipi.utils.softexit import softexit
 
 from ..errors import QuorumError, warn
 from . import patches
-from ._lookout import Lookout, spare_members
 from .input import from_words
+from .lookout import Lookout, spare_members
 from .model import IpiModel, Reply
 
 if not hasattr(softexit, "lock"):  # older versions end with exit code 0 after an error
@@ -149,7 +149,7 @@ class PathDriver(Dummy_driver):
     def _join_plain_i_pi(self) -> None:
         """Give the simulation of this process an alarm, which only ``quorum i-pi`` does before."""
         with _JOINING:
-            simulation = patches._simulation_with(self)
+            simulation = patches.simulation_with(self)
             if simulation is not None and simulation not in _JOINED:
                 _JOINED.add(simulation)
                 Lookout(simulation, _fail)

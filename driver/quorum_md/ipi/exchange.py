@@ -17,17 +17,77 @@ from ipi.utils.io import open_backup
 from ipi.utils.softexit import softexit
 from ipi.utils.units import Constants, unit_to_user
 
-from .._io.files import write_atomically
-from .._messages.checks import at_least, expect, one_of
-from .._messages.reasons import Reason
-from .._parsing.values import either
-from .._physics.exchange_condition import describe_stored_doubt, find_differences
-from .._physics.ladders import SCHEMES, Exchange, Mixing, statistics_table
+from ..averages.exchange_condition import (
+    EDGES,
+    TILTS,
+    CellMotion,
+    LoadedSystem,
+    Swaps,
+    describe_stored_doubt,
+    find_differences,
+)
+from ..averages.ladders import SCHEMES, Exchange, Mixing, statistics_table
+from ..base.checks import at_least, expect, one_of
+from ..base.files import write_atomically
+from ..base.reasons import Reason
+from ..base.values import either, meant
 from ..errors import QuorumError, warn
+from ..runs.ipi.files import MOVING_CELL
+from ..units import BOHR_A, DALTON_ELECTRON_MASSES
 from . import patches
-from ._loaded_system import describe_system
 from .input import file_name, open_table
 from .model import Models
+
+# --------------------------------------------------------------------------------------------------
+# A system of i-PI in the terms of `averages.exchange_condition`.
+
+
+def describe_system(label: str, system: Any) -> LoadedSystem:
+    """Describe a system that has its atoms, by its centroids. Charges belong to force fields."""
+    names = np.array([str(name) for name in system.beads.names])
+    positions_A = dstrip(system.beads.q).mean(axis=0).reshape(-1, 3) * BOHR_A
+    dynamics = patches.motions(system.motion, "Dynamics")
+    held = np.ones(positions_A.size, dtype=bool)
+    for motion in dynamics:
+        held &= np.isin(np.arange(held.size), motion.fixatoms_dof) | (motion.enstype == "nvt-cc")
+    swaps = [
+        Swaps(
+            ~np.isin(np.arange(len(names)), patches.fixed_atoms(motion)),
+            tuple(meant(str(x), {*names.tolist()}) or str(x) for x in motion.names),
+        )
+        for motion in patches.motions(system.motion, "AtomSwap")
+        if motion.nxc > 0
+    ]
+    # swaps permute the positions, so that without dynamics only their set is fixed
+    order = np.arange(len(names)) if dynamics else np.lexsort(positions_A.round(3).T)
+    return LoadedSystem(
+        label,
+        names[order],
+        dstrip(system.beads.m)[order] / DALTON_ELECTRON_MASSES,
+        positions_A[order],
+        dstrip(system.cell.h) * BOHR_A,
+        _describe_cell_motion(dynamics),
+        held.reshape(-1, 3),
+        tuple(Swaps(x.atoms[order], x.species) for x in swaps),
+    )
+
+
+def _describe_cell_motion(dynamics: list[Any]) -> CellMotion:
+    """Describe the barostat. i-PI multiplies the cell from the left, so its rows scale together."""
+    barostat = next((x.barostat for x in dynamics if x.enstype in MOVING_CELL), None)
+    if barostat is None:
+        return CellMotion()
+    scaled_with = {tilt: tilt[0] for tilt in TILTS}
+    if not hasattr(barostat, "hfix"):
+        return CellMotion(frozenset(EDGES), "xyz", scaled_with)
+    free = {name for name, place in (EDGES | TILTS).items() if barostat.hmask[place]}
+    if {"xy", "yz"} <= free:  # the two shears together also change this tilt
+        free.add("xz")
+    return CellMotion(frozenset(free), "", scaled_with, bool(barostat.vol_constraint))
+
+
+# --------------------------------------------------------------------------------------------------
+# Replica exchange in place of i-PI's ``<smotion mode='remd'>``.
 
 # --- Energies of exchanges ------------------------------------------------------------------------
 # In a state of i-PI, a configuration of P beads has the probability
@@ -43,7 +103,7 @@ def barostat(system: Any) -> Any:
     return next((motion.barostat for motion in dynamics if motion.enstype in ("npt", "nst")), None)
 
 
-def _move_pistons(moves: Iterable[tuple[Any, Any]]) -> None:
+def move_pistons(moves: Iterable[tuple[Any, Any]]) -> None:
     """Give each system the barostat's momentum of a source, scaled to its own mass and temperature.
 
     A momentum that stayed with its state would damp the cells, and couple the replicas.
@@ -163,7 +223,7 @@ def left_to_ipi(systems: list[Any]) -> str:
     return ""
 
 
-_CHECKED_FORMAT = 2  # of the state of an exchange whose replicas have met its condition
+CHECKED_FORMAT = 2  # of the state of an exchange whose replicas have met its condition
 
 
 def check_exchange(
@@ -186,8 +246,8 @@ def check_exchange(
         warn(f"{path}: [remd] is done by i-PI's own code, not by quorum-md: {why}")
     else:
         _check_layout(path, systems)
-    is_checked = _is_checked(_stored or {})
-    for reason in _find_differences(systems, is_checked):
+    is_checked = has_met_condition(_stored or {})
+    for reason in compare_systems(systems, is_checked):
         if _stored is None or is_checked:
             raise QuorumError(f"{path}: [remd] {reason}")
         warn(f"{path}: [remd] {describe_stored_doubt(reason)}")
@@ -196,13 +256,13 @@ def check_exchange(
     return not why
 
 
-def _is_checked(stored: Mapping[str, Any]) -> bool:
+def has_met_condition(stored: Mapping[str, Any]) -> bool:
     """Return whether the state in a checkpoint is of replicas that have met the condition."""
     exchange = stored.get(ExchangeRun.name)
-    return isinstance(exchange, dict) and exchange.get("format") == _CHECKED_FORMAT
+    return isinstance(exchange, dict) and exchange.get("format") == CHECKED_FORMAT
 
 
-def _find_differences(systems: patches.Labelled, is_arranged_alike: bool = False) -> list[Reason]:
+def compare_systems(systems: patches.Labelled, is_arranged_alike: bool = False) -> list[Reason]:
     loaded = [describe_system(label, system) for label, system in systems]
     return find_differences(loaded, is_arranged_alike=is_arranged_alike)
 
@@ -376,7 +436,7 @@ class ExchangeRun:
             )
             for k, s in systems.items()
         }
-        _move_pistons((system, self._systems[source[k]]) for k, system in systems.items())
+        move_pistons((system, self._systems[source[k]]) for k, system in systems.items())
         for k, system in systems.items():
             _, forces, (cell, positions, momenta, masses) = before[source[k]]
             system.cell.h[:] = cell

@@ -17,10 +17,10 @@ from xml.sax.saxutils import escape
 
 from ipi.utils.io import open_backup
 
-from .._io.files import from_json, to_json, write_atomically
-from .._io.text import read_text
-from .._messages.checks import nearest
-from .._parsing.toml_input import from_table
+from ..base.checks import nearest
+from ..base.files import from_json, to_json, write_atomically
+from ..base.run_file import from_table
+from ..base.text import read_text
 from ..errors import QuorumError
 from . import BIAS_FILE, PES_FILE
 

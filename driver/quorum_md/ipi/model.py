@@ -17,19 +17,19 @@ import numpy as np
 from ase import Atoms
 from ase.data import covalent_radii, vdw_radii
 
-from .._messages.checks import one_of
-from .._parsing.values import FilePath
+from ..base.checks import one_of
+from ..base.values import FilePath
 from ..errors import QuorumError, warn
 from ..models import Prediction
-from ..models._alarm import EVERY, History, Look, Places, alarm_of
-from ..models._loaded import load_once
-from ..models._one_drives import choose_driver
-from ..models.load import _warn_if_single
+from ..models.alarm import EVERY, History, Look, Places, alarm_of
+from ..models.load import warn_if_single
+from ..models.loaded import load_once
+from ..models.one_member import choose_driver
 from ..models.potential import check_cell
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
-from ..runs._ipi_clients import MODEL_KEY, name_model
-from ..structures.read import _read_as_written
+from ..runs.ipi.clients import MODEL_KEY, name_model
+from ..structures.read import read_as_written
 from ..units import BOHR_A, HARTREE_EV
 
 Arrays = Sequence[np.ndarray]
@@ -39,11 +39,11 @@ Reply = tuple[float, np.ndarray, np.ndarray, str]
 
 # Field of a client's extras: "" or the finding of its alarm. If the run is to stop, _STOP and words
 # on the frame follow. i-PI needs the same fields for all beads.
-_OUTSIDE_KEY, _STOP = "outside_data", "; stop: "
+OUTSIDE_KEY, STOP = "outside_data", "; stop: "
 # structures between two looks of a client: a prime, so that all beads and systems have their turn
-_LOOK_EVERY = EVERY + 1
+LOOK_EVERY = EVERY + 1
 _N_PLACES = 256  # structures of other beads and systems that may come between a step and its swaps
-_warn_once_if_single = lru_cache(maxsize=8)(_warn_if_single)
+_warn_once_if_single = lru_cache(maxsize=8)(warn_if_single)
 
 
 def to_reply(energy_eV: float, forces_eV_A: Any, virial_eV: Any, extras: str) -> Reply:
@@ -132,7 +132,7 @@ def read_template(path: str) -> Atoms:
     It keeps everything that a potential may need: masses, charges and moments of the atoms, and the
     charge and spin of the system.
     """
-    atoms = _read_as_written(path, "0")[0]  # the cell comes from i-PI
+    atoms = read_as_written(path, "0")[0]  # the cell comes from i-PI
     if not len(atoms):
         raise QuorumError(f"{path}: holds no atoms; give a structure file with i-PI's atoms")
     atoms.calc = None
@@ -328,7 +328,7 @@ class IpiModel(IpiStructures):
         self.alarm = alarm_of(self.model, self.potential._data_range, self.outside)
         self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
         self._history, self._places = History(), Places(_N_PLACES)
-        self._n_served, self._next_look = 0, _LOOK_EVERY
+        self._n_served, self._next_look = 0, LOOK_EVERY
         self._model_field = f'"{MODEL_KEY}": {json.dumps(self._name_model())}'
 
     def _name_model(self) -> str:
@@ -388,11 +388,11 @@ class IpiModel(IpiStructures):
         for k, (energy, forces, virial, extras) in enumerate(replies):
             finding = self.alarm and self._finding(self._batch[k], self._predictions[k])
             said = json.dumps(finding) if finding else '""'
-            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{_OUTSIDE_KEY}": {said}}}'
+            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {said}}}'
         return replies
 
     def _finding(self, atoms: Atoms, prediction: Prediction) -> str:
-        """Count a structure, and return the value of `_OUTSIDE_KEY` for it."""
+        """Count a structure, and return the value of `OUTSIDE_KEY` for it."""
         assert self.alarm is not None
         self._n_served += 1
         self._places.add(atoms.positions)
@@ -400,7 +400,7 @@ class IpiModel(IpiStructures):
             return ""
         if not self._places.are_new():  # the trial of a swap
             return ""
-        self._next_look = self._n_served + _LOOK_EVERY
+        self._next_look = self._n_served + LOOK_EVERY
         look = self.alarm.look(atoms, prediction.atom_member_energies_eV)
         if not self._history.is_outside(look):
             return ""
@@ -408,7 +408,7 @@ class IpiModel(IpiStructures):
             self.alarm.sound(atoms, look, self._n_served, "evaluation")
         except QuorumError as error:
             self.stopped = error
-            return look.finding + _STOP + self.alarm.frame_words
+            return look.finding + STOP + self.alarm.frame_words
         return look.finding
 
     def warm_up(self) -> None:

@@ -39,7 +39,7 @@ from ipi.utils.messages import verbosity
 from ipi.utils.prng import Random
 from ipi.utils.softexit import softexit
 
-from .._io.files import write_atomically
+from ..base.files import write_atomically
 from ..errors import QuorumError, warn
 from .input import checksum, instruction, read_input, state_line
 from .model import Reply
@@ -256,23 +256,23 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
     return text
 
 
-def _driver_of(field: Any) -> Any:
+def driver_of(field: Any) -> Any:
     """The driver that a force field calls in this process; None if it has none."""
     return getattr(getattr(field, "ff", field), "driver", None)  # ffrotations has it a level deeper
 
 
-def _simulation_with(driver: Any) -> Any:
+def simulation_with(driver: Any) -> Any:
     """The running simulation of this process that calls a driver; None if there is none yet."""
     for function, *_ in list(softexit.flist):
         simulation = getattr(function, "__self__", None)
         if isinstance(simulation, Simulation) and any(
-            _driver_of(field) is driver for field in simulation.fflist.values()
+            driver_of(field) is driver for field in simulation.fflist.values()
         ):
             return simulation
     return None
 
 
-def _system_that_asks(simulation: Any, request: Any) -> Any:
+def system_that_asks(simulation: Any, request: Any) -> Any:
     """The system that waits for the answer to a request; None if that is for a trial move."""
     for system in simulation.syslist:
         if any(bead.request is request for c in components_of(system.forces) for bead in c._forces):
@@ -280,7 +280,7 @@ def _system_that_asks(simulation: Any, request: Any) -> Any:
     return None
 
 
-def _after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
+def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
     """Call a function with the number of each step that is done, before its output is written."""
     run_step = simulation.run_step
 
@@ -366,10 +366,10 @@ def parse(path: str) -> tuple[Any, Labelled]:
         for system in systems:
             system.prng = prng
             system.init.init_stage1(system)
-    return inputs, _label(systems)
+    return inputs, label(systems)
 
 
-def _label(systems: Iterable[Any]) -> Labelled:
+def label(systems: Iterable[Any]) -> Labelled:
     return [(system.prefix or f"number {k}", system) for k, system in enumerate(systems, start=1)]
 
 
@@ -404,7 +404,7 @@ def load_to_step(text: str, restart: str) -> Any:
     return simulation
 
 
-def _stepper(text: str, evaluate: Callable[..., Any]) -> Callable[[], tuple[Any, Any, Any]]:
+def stepper(text: str, evaluate: Callable[..., Any]) -> Callable[[], tuple[Any, Any, Any]]:
     """A function that makes one step of an input, whose <ffdirect> is replaced by *evaluate*.
 
     It returns the cell (3, 3) as columns, and positions and forces (beads, 3N), in atomic units.

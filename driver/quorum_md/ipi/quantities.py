@@ -15,9 +15,9 @@ from ipi.utils.io.inputs.io_json import json_parse_string
 from ipi.utils.io.inputs.io_xml import xml_write
 from ipi.utils.units import unit_to_user
 
-from .._parsing.elements import mass_Da
+from ..base.elements import mass_Da
 from ..errors import QuorumError, warn
-from ..runs.ipi_files import LIGHTEST_ATOM, missing_units, system_elements
+from ..runs.ipi.files import LIGHTEST_ATOM, missing_units, system_elements
 from ..units import BOHR_A
 from .model import wrong_unit
 from .patches import Labelled, motions
@@ -99,7 +99,7 @@ def temperature_K(system: Any) -> float:
     return KELVIN * float(squares.mean()) / system.beads.nbeads
 
 
-def _describe_state(system: Any) -> str:
+def describe_state(system: Any) -> str:
     """Return the temperature and the pressure that a system holds, in words."""
     state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
     if any(motion.enstype == "npt" for motion in motions(system.motion, "Dynamics")):
@@ -111,4 +111,4 @@ def conditions(system: Any) -> str:
     """Temperature, pressure and time step of a system in words."""
     dynamics = motions(system.motion, "Dynamics")
     steps = [f"{unit_to_user('time', 'femtosecond', motion.dt):.4g} fs" for motion in dynamics]
-    return " in steps of ".join(filter(None, [_describe_state(system), *steps[:1]]))
+    return " in steps of ".join(filter(None, [describe_state(system), *steps[:1]]))

@@ -22,30 +22,36 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.softexit import softexit
 
-from .._io.files import with_digests, write_atomically
-from .._messages.reasons import Reason
-from .._processes import plumed
-from .._processes.mpi import _n_started
+from ..base import plumed
+from ..base.files import with_digests, write_atomically
+from ..base.mpi import count_started_ranks
+from ..base.reasons import Reason
 from ..errors import QuorumError, QuorumWarning, few, warn
-from ..models._consistency import check_stress
+from ..models.checks.derivatives import check_stress
 from ..order_parameters import find_kernel, open_variables
-from ..runs._ipi_notices import format_doubt, format_notice
-from ..runs._member_kind import ALL_WEIGHTS, ONE_DRIVES, STATEMENT
-from ..runs.ipi_files import MOVING_CELL
+from ..runs.ipi.clients import format_doubt, format_notice
+from ..runs.ipi.files import MOVING_CELL
+from ..runs.members import ALL_WEIGHTS, ONE_DRIVES, STATEMENT
 from . import BIAS_FILE, PES_FILE, patches
-from ._client_models import ClientModels
-from ._lookout import Lookout, spare_members
+from .client_models import ClientModels
 from .driver import Clients, PathDriver, end_i_pi, end_with_thread
-from .exchange import _CHECKED_FORMAT, ExchangeRun, _find_differences, _is_checked, check_exchange
+from .exchange import (
+    CHECKED_FORMAT,
+    ExchangeRun,
+    check_exchange,
+    compare_systems,
+    has_met_condition,
+)
 from .input import copy_options, from_words, read_input, read_options, read_state, state_line
+from .lookout import Lookout, spare_members
 from .model import NEAREST, IpiBias, IpiModel, Models, Reply, contacts, wrong_unit
 from .quantities import (
     KELVIN,
-    _describe_state,
     check_lengths,
     check_momenta,
     check_units,
     conditions,
+    describe_state,
     temperature_K,
     unusual_lengths,
 )
@@ -275,8 +281,8 @@ class SamplingRun:
         """Take over swaps and exchanges, after i-PI has parsed its input and before it binds."""
         stored = self._stored
         self._clients.listen(simulation, partial(end_i_pi, status="restartable"))
-        if patches.motions(simulation.smotion, "ReplicaExchange") and not _is_checked(stored):
-            self._doubts = _find_differences(patches._label(simulation.syslist))
+        if patches.motions(simulation.smotion, "ReplicaExchange") and not has_met_condition(stored):
+            self._doubts = compare_systems(patches.label(simulation.syslist))
         seed = stored.get("seed", patches.seed_of(simulation))
         atoms = [system.beads.natoms for system in simulation.syslist]
         self._run = {"format": 1, "seed": seed, "atoms": atoms}
@@ -313,9 +319,9 @@ class SamplingRun:
             elif any(model.potential._has_remainders for model in models):
                 output.out.write(f"# {STATEMENT}{ALL_WEIGHTS}\n")
             output.out.writelines(map(format_doubt, self._doubts))
-            state = {"state": _describe_state(output.system), "step": str(simulation.step)}
+            state = {"state": describe_state(output.system), "step": str(simulation.step)}
             output.out.write(format_notice("state", state))
-        patches._after_every_step(simulation, partial(self._clients.write_notices, simulation))
+        patches.after_every_step(simulation, partial(self._clients.write_notices, simulation))
         lines = [part.after_binding(simulation) for part in self.parts]
         options = copy_options(self._text)
         options += state_line("models", self._digests) if self._digests else ""
@@ -332,7 +338,7 @@ class SamplingRun:
         random = [system.prng.state for system in simulation.syslist if several]
         parts: dict[str, Any] = {part.name: part.state() for part in self.parts}
         if ExchangeRun.name in parts and not self._doubts:
-            parts[ExchangeRun.name]["format"] = _CHECKED_FORMAT
+            parts[ExchangeRun.name]["format"] = CHECKED_FORMAT
         return self._run | parts | {"random": random}
 
 
@@ -358,7 +364,7 @@ def run_ipi(
     """
     if os.path.exists("EXIT"):
         raise QuorumError("EXIT: this file asks i-PI to end at once; remove it")
-    if (n_copies := _n_started()) > 1:  # a warning only: each copy may have its own folder
+    if (n_copies := count_started_ranks()) > 1:  # a warning only: each copy may have its own folder
         warn(
             f"{path}: {n_copies} copies of i-PI were started, and those in one folder overwrite "
             "each other's files; start one, with `srun -n 1` or without a launcher"
@@ -371,7 +377,7 @@ def run_ipi(
     sampling.after_binding(simulation)
     patches.spare_threads(simulation)
     for field in simulation.fflist.values():
-        driver = patches._driver_of(field)
+        driver = patches.driver_of(field)
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
     Clients._lookout = Lookout(simulation, end_i_pi)

@@ -21,14 +21,14 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.units import Constants
 
-from .._messages.checks import at_least, expect, one_of
-from .._parsing.values import FilePath, either, meant
+from ..base.checks import at_least, expect, one_of
+from ..base.values import FilePath, either, meant
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
-from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, _count_work, log_largest
-from ..swaps._learned import CALL_WORK, Engine, LearnedSwaps
+from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, count_work, log_largest
+from ..swaps.learned import CALL_WORK, Engine, LearnedSwaps
 from ..units import BOHR_A, HARTREE_EV
 from . import patches
 from .input import file_name, open_table
@@ -223,7 +223,7 @@ class LocalLogRatio(FullLogRatio):
     def _count_work(self, swap: Swap | None = None) -> float:
         if swap is None:  # a block begins and ends with all atoms
             return 2 * super()._count_work()
-        return sum(_count_work(x, self._change(swap)) for *_, x in self._energies)
+        return sum(count_work(x, self._change(swap)) for *_, x in self._energies)
 
     def _learn(self, change: Change, coming: Iterable[Coming]) -> None:
         """Evaluate the missing energies of a change, together with those of likely later ones."""

@@ -24,19 +24,19 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols
 
-from ..arrays import Array
-from ..errors import QuorumError, _show_warnings_plainly
-from ..models._loaded import LoadedModel
-from ..models._one_drives import choose_driver, evaluate_in_turn
-from ..models._processor_time import process_s
-from ..models.calculators import _CopiesWarning
-from ..models.load import _list_files_behind
+from ..base.arrays import Array
+from ..errors import QuorumError, show_warnings_plainly
+from ..models.calculators import CopiesWarning
+from ..models.load import list_files_behind
+from ..models.loaded import LoadedModel
+from ..models.one_member import choose_driver, evaluate_in_turn
 from ..models.potential import Evaluation, Potential
-from ._chatter import hide_chatter
+from ..models.processor_time import process_s
+from .chatter import hide_chatter
 
 _FILES = 4  # the message that asks whether the model's files are unchanged, and for `process_s`
 _IN_TURN = 5
-_FILES_STATEMENT = "quorum: files of the members: "  # in the log of LAMMPS
+FILES_STATEMENT = "quorum: files of the members: "  # in the log of LAMMPS
 
 
 class _Model:
@@ -152,8 +152,8 @@ def main(
     for name in [name for name in os.environ if name.startswith(("PMI", "OMPI_", "MPI_LOCAL"))]:
         del os.environ[name]
     hide_chatter()
-    _show_warnings_plainly()
-    warnings.simplefilter("ignore", _CopiesWarning)  # the probe and the analysis report copies
+    show_warnings_plainly()
+    warnings.simplefilter("ignore", CopiesWarning)  # the probe and the analysis report copies
     try:
         device = choose_gpu(device, int(local_rank))
         loaded = LoadedModel(model, device, dtype or None, extensions or None)
@@ -162,11 +162,11 @@ def main(
         _send(link, _problem(error))
         return
     _send(link, served.potential.digest, served.facts())
-    files = shlex.join(_list_files_behind(model, loaded.potential))
+    files = shlex.join(list_files_behind(model, loaded.potential))
     stream = link.makefile("rb")
     while (message := _receive(stream)) is not None:
         if message[0] == _FILES:
-            _send(link, files and _FILES_STATEMENT + files, [loaded.is_current(), process_s()])
+            _send(link, files and FILES_STATEMENT + files, [loaded.is_current(), process_s()])
             continue
         try:
             text, answer = "", served.answer(message)

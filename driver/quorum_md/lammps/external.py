@@ -18,12 +18,12 @@ import numpy as np
 from ase import Atoms
 from ase.data import chemical_symbols
 
-from .._io.files import with_digests
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.files import with_digests
 from ..errors import QuorumError
 from ..models import load_potential
 from ..models.potential import Potential
-from ..runs._member_kind import ALL_WEIGHTS, STATEMENT
+from ..runs.members import ALL_WEIGHTS, STATEMENT
 from ..units import LAMMPS_UNITS
 from .replica import check_masses
 
@@ -70,7 +70,7 @@ def attach(
     if not lmp.extract_setting("box_exist"):
         raise QuorumError("fix external: LAMMPS has no box yet; read or create its atoms first")
     symbols = elements.split() if isinstance(elements, str) else list(elements)
-    with _own_blas():
+    with own_blas():
         potential = load_potential(model, **options)
     n_types, known = lmp.extract_setting("ntypes"), potential.species or chemical_symbols[1:]
     if len(symbols) != n_types or not set(symbols) <= set(known):
@@ -115,7 +115,7 @@ def attach(
 
 
 @contextmanager
-def _own_blas() -> Iterator[None]:
+def own_blas() -> Iterator[None]:
     """Let torch, if it is imported now, keep its BLAS: with a part of LAMMPS's it would crash."""
     flags = sys.getdlopenflags()
     if any(hasattr(ctypes.CDLL(None), name) for name in ("sgemm_", "cblas_sgemm_batch")):

@@ -26,11 +26,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from .._processes import native, plumed
-from .._processes.native import installed_version
-from .._processes.programs import how_to_install_lammps, search_path
+from ..base import native, plumed
+from ..base.native import installed_version
+from ..base.programs import how_to_install_lammps, search_path
 from ..errors import QuorumError
-from . import _program
+from . import program as lammps_program
 
 PLUGIN = "quorumplugin.so"
 PAIR_PART = "libquorum_pair.so"
@@ -38,11 +38,11 @@ TORCH_PART = "libquorum_torch.so"
 ORDER_PART = "order.o"  # linked into the pair library, and into the library that Python opens
 NEEDED = ("lammps", "torch", "metatomic-torch", "metatensor-torch", "metatensor-core")
 DATA = Path(__file__).resolve().parents[1] / "data"  # models that come with the package
-MONTHS = _program.MONTHS
+MONTHS = lammps_program.MONTHS
 _PORTABLE = (ORDER_PART, PAIR_PART, TORCH_PART)  # these hold no path of the package
 _PARTS = (PLUGIN, *_PORTABLE)
 _PATH = "LAMMPS_PLUGIN_PATH"
-_IN_COMMAND = "QUORUM_IN_COMMAND"  # set by `quorum`, which reports a plugin only where it needs one
+IN_COMMAND = "QUORUM_IN_COMMAND"  # set by `quorum`, which reports a plugin only where it needs one
 
 
 def lammps_date(version: str) -> str:
@@ -67,16 +67,16 @@ def _torch_folder() -> Path:
     return package if (package / "include" / "ATen").is_dir() else library.resolve().parents[1]
 
 
-def _has_wheel() -> bool:
+def has_wheel() -> bool:
     """Return whether pip's LAMMPS is installed: conda's module has no program and no headers."""
     with suppress(QuorumError):
         return bool(installed_version("lammps")) and (package_folder("lammps") / "lmp").is_file()
     return False
 
 
-def _own_program(lmp: str | Path | None = None) -> Path | None:
+def own_program(lmp: str | Path | None = None) -> Path | None:
     """The program `lmp`, else that on PATH; None for pip's LAMMPS, and without any."""
-    if lmp is None and _has_wheel():
+    if lmp is None and has_wheel():
         return None
     found = shutil.which(lmp or "lmp", path=search_path())
     if lmp is not None and found is None:
@@ -87,26 +87,26 @@ def _own_program(lmp: str | Path | None = None) -> Path | None:
 def _folder_name(lmp: str | Path | None) -> str:
     """lammps-HASH-HASH: the first is of all that is compiled, the second of the package's paths."""
     versions = [f"{name} {installed_version(name)}" for name in NEEDED]
-    if program := _own_program(lmp):  # to ask for its release would take a start of MPI
+    if program := own_program(lmp):  # to ask for its release would take a start of MPI
         status = program.stat()
         versions[0] = f"{program.resolve()} {status.st_size} {int(status.st_mtime)}"
     # run paths into the environment are part of the libraries
     versions += [sys.implementation.cache_tag, sysconfig.get_path("purelib")]
     places = hashlib.sha256(os.fsencode(DATA)).hexdigest()[:8]
-    return f"{native._folder_name('lammps', ['**/*.*'], *versions)}-{places}"
+    return f"{native.folder_name('lammps', ['**/*.*'], *versions)}-{places}"
 
 
 def build_folder(lmp: str | Path | None = None) -> Path:
     """Folder of the plugin for the installed versions, built or not; `lmp` as in `build`."""
     name = _folder_name(lmp)
-    return (native._SHARED if _is_whole(native._SHARED / name) else native.cache_folder()) / name
+    return (native.SHARED if _is_whole(native.SHARED / name) else native.cache_folder()) / name
 
 
 def _is_whole(folder: Path) -> bool:
     return all(native.is_sound(folder / name) for name in _PARTS)
 
 
-def _usable_folder(lmp: str | Path | None = None) -> Path | None:
+def usable_folder(lmp: str | Path | None = None) -> Path | None:
     """Folder of the plugin that was built here, else of one in LAMMPS_PLUGIN_PATH, else None."""
     searched = os.environ.get(_PATH, "") if lmp is None else ""  # it may be of any LAMMPS
     given = [Path(name) for name in searched.split(os.pathsep) if name]
@@ -122,21 +122,21 @@ def _usable_folder(lmp: str | Path | None = None) -> Path | None:
 
 def is_built() -> bool:
     """Return whether there is a plugin: for the installed versions, or in LAMMPS_PLUGIN_PATH."""
-    return _usable_folder() is not None
+    return usable_folder() is not None
 
 
-def _announce() -> None:
+def announce() -> None:
     """Put the plugin into LAMMPS_PLUGIN_PATH.
 
     Only pip's LAMMPS asks for it, and only once: at its import, which may precede the build.
     The folders become absolute, because jobs run in folders of their own.
     """
     given = [os.path.abspath(x) for x in os.environ.get(_PATH, "").split(os.pathsep) if x]
-    if _has_wheel():
+    if has_wheel():
         folder = ""
         if not any(Path(x, PLUGIN).is_file() for x in given):
             with suppress(QuorumError):  # an unsafe cache, which the import has reported
-                folder = str(_usable_folder() or "")
+                folder = str(usable_folder() or "")
     else:
         folder = plugin_folder()
     if folder and folder not in given:
@@ -157,7 +157,7 @@ def has_former_plugin() -> bool:
     return False
 
 
-def _describe_outdated() -> str:
+def describe_outdated() -> str:
     """Return why a plugin that was once built cannot be used; "" if one can, or none was built."""
     if is_built():
         return ""
@@ -168,7 +168,7 @@ def _describe_outdated() -> str:
     return ""
 
 
-def _is_only_rank() -> bool:
+def is_only_rank() -> bool:
     """Return whether this process has no other MPI ranks, which would wait for its compiler."""
     mpi = sys.modules.get("mpi4py.MPI")
     if mpi and mpi.Is_initialized() and not mpi.Is_finalized():
@@ -176,12 +176,12 @@ def _is_only_rank() -> bool:
     return all(os.environ.get(name, "1") == "1" for name in ("PMI_SIZE", "OMPI_COMM_WORLD_SIZE"))
 
 
-def _renew() -> None:
+def renew() -> None:
     """Build an outdated plugin again, if this is the only rank and it finds a compiler.
 
     Of several processes that do so at once, one compiles while the others wait.
     """
-    if _is_only_rank() and native.find_compiler() and (reason := _describe_outdated()):
+    if is_only_rank() and native.find_compiler() and (reason := describe_outdated()):
         news = f"building pair_style quorum again, in one to three minutes: {reason}"
         print(news, file=sys.stderr)  # noqa: T201
         build()
@@ -208,7 +208,7 @@ def _load_libraries() -> None:
     plumed.load_runtime()
     # the wheel has added MPICH's folder to LD_LIBRARY_PATH, which this process reads no more
     *earlier, added = (Path(x, "libmpi.so.12") for x in os.environ["LD_LIBRARY_PATH"].split(":"))
-    if _has_wheel() and "mpi4py.MPI" not in sys.modules and not any(map(Path.exists, earlier)):
+    if has_wheel() and "mpi4py.MPI" not in sys.modules and not any(map(Path.exists, earlier)):
         ctypes.CDLL(str(added))
 
 
@@ -225,10 +225,10 @@ def plugin_folder() -> str:
             folder = build_folder()
             if _is_whole(folder):
                 return str(folder)
-            if _IN_COMMAND not in os.environ and (reason := _describe_outdated()):
+            if IN_COMMAND not in os.environ and (reason := describe_outdated()):
                 raise QuorumError(f"{reason}; run `quorum lammps build`")
         except QuorumError as error:  # that above, or an unsafe cache folder
-            if _IN_COMMAND not in os.environ and native.is_first_rank():
+            if IN_COMMAND not in os.environ and native.is_first_rank():
                 print(f"quorum-md: pair_style quorum is left out: {error}", file=sys.stderr)  # noqa: T201
     return ""
 
@@ -236,7 +236,7 @@ def plugin_folder() -> str:
 def loads_by_itself() -> bool:
     """Return whether LAMMPS finds the plugin through the entry point, as only pip's does."""
     points = importlib.metadata.entry_points(group="lammps.plugins")
-    return _has_wheel() and any(point.value.startswith("quorum_md.") for point in points)
+    return has_wheel() and any(point.value.startswith("quorum_md.") for point in points)
 
 
 @dataclass(frozen=True)
@@ -277,8 +277,8 @@ def toolchain(lmp: str | Path | None = None, source: str | Path | None = None) -
 
     For the arguments see `build`, which also fetches the headers that a LAMMPS lacks.
     """
-    path = _own_program(lmp)
-    if path is None and not _has_wheel():
+    path = own_program(lmp)
+    if path is None and not has_wheel():
         cure = f"{how_to_install_lammps()}, or give its program with --lmp"
         raise QuorumError(f"LAMMPS plugin: lammps is not installed; {cure}")
     for name in NEEDED[1:]:
@@ -301,19 +301,19 @@ def toolchain(lmp: str | Path | None = None, source: str | Path | None = None) -
     if path is None:
         wheel = package_folder("lammps")
         date = lammps_date(str(installed_version("lammps")))
-        program = _program.Program(wheel / "lmp", date, *update_and_sizes(wheel), 17, False)
+        program = lammps_program.Program(wheel / "lmp", date, *update_and_sizes(wheel), 17, False)
         headers, mpi = wheel / "include" / "lammps", find_mpi_header()
         if mpi is None:
             is_conda = "conda install" in how_to_install_lammps()
             cure = "conda install -c conda-forge mpich" if is_conda else "pip install mpich"
             raise QuorumError(f"LAMMPS plugin: no mpi.h of MPICH; run `{cure}`")
     else:
-        program = _program.ask(path)
-        mpi = _program.mpi_headers(program)
+        program = lammps_program.ask(path)
+        mpi = lammps_program.mpi_headers(program)
     if source is not None:
-        headers = _program.given_headers(program, Path(source))
+        headers = lammps_program.given_headers(program, Path(source))
     elif path is not None:
-        headers = _program.own_headers(program) or _program.wheel_folder(program)
+        headers = lammps_program.own_headers(program) or lammps_program.wheel_folder(program)
     facts = program.update, program.sizes, program.cxx_standard
     return Toolchain(compiler, program.date, (headers, mpi), folders, *facts)
 
@@ -387,31 +387,31 @@ def build(
         QuorumError: something is missing, the compiler fails, or the plugin fails its trial.
     """
     if shared:
-        native._share([])  # fails before the work
+        native.share([])  # fails before the work
     target = build_folder(lmp)
     if force or source is not None or not _is_whole(target):
-        if not shared and target.parent == native._SHARED:
+        if not shared and target.parent == native.SHARED:
             raise QuorumError(f"{target}: is built for all users; its owner can give --shared")
         target = native.cache_folder() / target.name
         _compile(target, force or source is not None, say, lmp, source)
-    libraries = _build_for_python(target)
+    libraries = build_for_python(target)
     if shared:
-        native._share([*(target / name for name in _PARTS), *libraries])
+        native.share([*(target / name for name in _PARTS), *libraries])
     return build_folder(lmp) if shared else target
 
 
-def _build_for_python(objects: Path | None = None) -> list[Path]:
+def build_for_python(objects: Path | None = None) -> list[Path]:
     """Build the libraries that Python loads, for jobs on machines without a compiler.
 
     They are linked from the plugin's object files, if a folder has these. Returns those that are
     not part of the package.
     """
     files = []
-    openers = {ORDER_PART: native.open_order_library, "density.o": native._open_kernel_library}
+    openers = {ORDER_PART: native.open_order_library, "density.o": native.open_kernel_library}
     for name, open_library in openers.items():
         compiled = objects / name if objects and native.is_sound(objects / name) else None
         files.append(Path(open_library(compiled)._name))
-    files.append(Path(native._open_tables_library()._name))
+    files.append(Path(native.open_tables_library()._name))
     return [file for file in files if file.parent.name != "quorum_md"]
 
 
@@ -423,15 +423,16 @@ def _compile(
     source: str | Path | None,
 ) -> None:
     """Compile the plugin into a folder, and try it in a LAMMPS that is not pip's."""
-    tools, path = toolchain(lmp, source), _own_program(lmp)
-    program, headers = path and _program.ask(path), tools.lammps_includes[0]
+    tools, path = toolchain(lmp, source), own_program(lmp)
+    program, headers = path and lammps_program.ask(path), tools.lammps_includes[0]
     release = f"{tools.lammps_date} {tools.lammps_update}".strip()
     torch = installed_version("torch")
     which = path or "of pip"
     say(f"building for LAMMPS {release} ({which}) and torch {torch}: one to three minutes")
     if program and headers.parent == target.parent:
         say("this LAMMPS has no headers, and --source gives none: pip fetches its release's wheel")
-        say(f"headers from the wheel lammps {_program.fetch_headers(program)}, kept in {headers}")
+        version = lammps_program.fetch_headers(program)
+        say(f"headers from the wheel lammps {version}, kept in {headers}")
     else:
         say(f"headers from {headers}")
     # another copy of the same sources differs only in the small library that has the paths
@@ -452,8 +453,8 @@ def _compile(
         advice = program.source_advice if program else "give its source tree with --source DIR"
         raise QuorumError(f"{error}; if they concern a header of LAMMPS, {advice}") from error
     if program:
-        _build_for_python(target)
-        from ._trial import try_plugin  # needs numpy
+        build_for_python(target)
+        from .trial import try_plugin  # needs numpy
 
         try:
             try_plugin(program.path, str(target))

@@ -23,15 +23,14 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .._messages.reasons import Problem
-from .._parsing.elements import mass_Da
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.elements import mass_Da
+from ..base.reasons import Problem
 from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
-from ._hybrid import Commands, Part, list_parts
-from ._members import Members
-from .plugin import PLUGIN, _announce, _is_only_rank, _renew, _usable_folder
-from .scripts import _names_plugin, _read_for_lammps, path_word, read_text, variable_text
+from .members import Commands, Members, Part, list_parts
+from .plugin import PLUGIN, announce, is_only_rank, renew, usable_folder
+from .scripts import names_plugin, path_word, read_for_lammps, read_text, variable_text
 
 # columns of `Configuration.rows`; optional properties of atoms begin at MORE
 TYPE, IMAGE, X, V, F, MORE = 0, 1, slice(2, 5), slice(5, 8), slice(8, 11), 11
@@ -115,7 +114,7 @@ def _compute_of(part: str) -> str:
     return re.sub(r"\W", "_", f"quorum {part}")
 
 
-class _LammpsError(QuorumError):
+class LammpsError(QuorumError):
     """LAMMPS has refused a command. The advice of the message names its log."""
 
 
@@ -175,7 +174,7 @@ class Replica:
         """Run a script, which finds the files beside it."""
         # only the first rank of LAMMPS reads a script, and it reports one that is missing
         is_there = self.comm.rank == 0 and Path(name).is_file()
-        text = _read_for_lammps(Path, name, self.label, edit=edit) if is_there else ""
+        text = read_for_lammps(Path, name, self.label, edit=edit) if is_there else ""
         if not is_there or text == read_text(Path, name, self.label):
             self._provide_plugin(text)
             self._get(lambda: self._lmp.file(name), name)
@@ -501,7 +500,7 @@ class Replica:
     def _open(self) -> None:
         from lammps import lammps
 
-        _announce()
+        announce()
         self.close()
         self._failed = False
         words = ["-log", "none", "-screen", "none", "-nocite"]
@@ -519,18 +518,18 @@ class Replica:
     def _load_plugin_again(self) -> None:
         """LAMMPS of 2024 gives a plugin only to the first instance of a process."""
         ours = [words for words in self._lmp.available_plugins("") if "quorum" in words[1]]
-        if ours and (folder := _usable_folder()):
+        if ours and (folder := usable_folder()):
             for style, name in ours:
                 self._do(f"plugin unload {style} {name}")
             self._do(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _provide_plugin(self, commands: str) -> None:
         """Rebuild and load an outdated plugin before the first commands that need it."""
-        if not (_is_only_rank() and _names_plugin(commands)):
+        if not (is_only_rank() and names_plugin(commands)):
             return
         if not any("quorum" in name for _, name in self._lmp.available_plugins("")):
-            _renew()
-            if folder := _usable_folder():
+            renew()
+            if folder := usable_folder():
                 self._do(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _set(self, name: str, value: object) -> None:
@@ -557,7 +556,7 @@ class Replica:
                 cure = "take one that has, such as conda-forge's (docs/how-to/models.md)"
                 fact = f"this LAMMPS has no pair style {style[1]}"
                 raise QuorumError(f"{place}{fact}; {cure}") from error
-            raise _LammpsError(
+            raise LammpsError(
                 Problem(f"{place}{self.label}: LAMMPS: {'; '.join(lines)}", f"{self.log} has more")
             ) from error
 
@@ -637,6 +636,6 @@ class Replica:
         try:
             self._do(f"variable {name} equal {formula}")
             return float(self._get(lambda: self._lmp.extract_variable(name)))
-        except _LammpsError:
+        except LammpsError:
             self._failed = False
             return math.nan

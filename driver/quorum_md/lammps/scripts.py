@@ -12,12 +12,12 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import Any
 
-from .._io.files import reading, sha256_of
-from .._parsing.lammps_words import commands_of, single_spaced, unquoted, words_of
-from .._parsing.toml_input import InputFile
+from ..base.files import reading, sha256_of
+from ..base.lammps_words import commands_of, single_spaced, unquoted, words_of
+from ..base.run_file import InputFile
 from ..errors import QuorumError
 from ..models.potential import DATA
-from ._types import describe_wrong_order, is_kim, name_types
+from .atom_types import describe_wrong_order, is_kim, name_types
 from .plugin import use_shipped_potentials
 
 # commands that do not affect the dynamics, and so may change when a run is continued
@@ -26,7 +26,7 @@ _REPORTS = (
     *("echo", "info", "timer", "balance", "processors", "suffix", "package", "shell"),
 )
 # commands of output and minimisation, which the script of a potential may have without effect
-_OUTPUT = re.compile(
+OUTPUT = re.compile(
     r"thermo(_style|_modify)?|(un)?dump|dump_modify|min_(style|modify)|log|echo|restart"
     r"|write_(data|dump|restart)"
 )
@@ -93,7 +93,7 @@ def _read_with_paths(place: Place, name: str, where: str) -> str:
     named = {x for words in commands if _READS_FILES.fullmatch(words[0]) for x in words[1:]}
     for word in sorted(x for x in named if "." in x and not os.path.exists(place(x))):
         beside = place(name).parent.resolve() / word
-        other = _find(place, word)  # an equal file keeps the commands, which folders have stored
+        other = find(place, word)  # an equal file keeps the commands, which folders have stored
         found = beside if os.path.isfile(beside) else other
         # LAMMPS does not look for an included script among its potentials
         if found and (word in included or not other or not filecmp.cmp(found, other, False)):
@@ -104,7 +104,7 @@ def _read_with_paths(place: Place, name: str, where: str) -> str:
     return text
 
 
-def _read_for_lammps(
+def read_for_lammps(
     place: Place,
     name: str,
     where: str,
@@ -116,46 +116,46 @@ def _read_for_lammps(
     for k, line in enumerate(lines):
         match words_of(line):
             case ["include", other] if other not in (name, *above) and place(other).is_file():
-                text = _read_for_lammps(place, other, where, (name, *above), edit)
+                text = read_for_lammps(place, other, where, (name, *above), edit)
                 if text != read_text(place, other, where):
                     lines[k] = text + "\n"
     return "".join(lines)
 
 
-def _names_plugin(text: str, above: tuple[str, ...] = ()) -> bool:
+def names_plugin(text: str, above: tuple[str, ...] = ()) -> bool:
     """Return whether commands, or the scripts that they include, name a style of our plugin."""
     if _PLUGIN_STYLE.search(text):
         return True
     lines = map(words_of, text.splitlines()) if "include" in text else ()
     names = (x[1] for x in lines if len(x) == 2 and x[0] == "include" and x[1] not in above)
     return any(
-        _names_plugin(Path(name).read_text(errors="replace"), (name, *above))
+        names_plugin(Path(name).read_text(errors="replace"), (name, *above))
         for name in names
         if Path(name).is_file()
     )
 
 
-def _describe_potential_files(place: Place, lines: Iterable[Line]) -> list[str]:
+def describe_potential_files(place: Place, lines: Iterable[Line]) -> list[str]:
     """Return a sentence that names the files of a pair style and their origin, if it has any."""
     words = (x for line in lines if line.words[0].startswith("pair_") for x in words_of(line.text))
-    return _describe_files(place, (x for x in words if "." in x))
+    return describe_files(place, (x for x in words if "." in x))
 
 
-def _find_files(place: Place, words: Iterable[str]) -> dict[str, Path]:
+def find_files(place: Place, words: Iterable[str]) -> dict[str, Path]:
     """Return the path for each word that names a file of a potential."""
-    return {x: path for x in words if (path := _find(place, x) or _find(place, Path(x).name))}
+    return {x: path for x in words if (path := find(place, x) or find(place, Path(x).name))}
 
 
-def _describe_files(place: Place, words: Iterable[str]) -> list[str]:
+def describe_files(place: Place, words: Iterable[str]) -> list[str]:
     """Return a sentence on the origin of the files among some words, if there are any."""
     names = [
         os.path.normpath(path) if place(word).exists() else f"{path} of LAMMPS"
-        for word, path in _find_files(place, words).items()
+        for word, path in find_files(place, words).items()
     ]
     return [f"the potential is read from {', '.join(names)}"] if names else []
 
 
-def _substitute(text: str, values: Mapping[str, str]) -> str:
+def substitute(text: str, values: Mapping[str, str]) -> str:
     """Put the known values of variables into a text."""
     variable = r"\$\{(\w+)\}|\$(\w)|\bv_(\w+)"
     return re.sub(variable, lambda m: values.get(m[1] or m[2] or m[3], m[0]), text)
@@ -180,22 +180,22 @@ def path_word(path: str | os.PathLike[str], start: str | os.PathLike[str] = os.c
     return f"{quote}{text}{quote}"
 
 
-def _is_early(words: Sequence[str]) -> bool:
+def is_early(words: Sequence[str]) -> bool:
     """Return whether LAMMPS takes a command only before the box."""
     return words[0] in BEFORE_BOX or is_kim(words, "init")
 
 
-def _list_early(lines: Sequence[Line]) -> list[str]:
+def list_early(lines: Sequence[Line]) -> list[str]:
     """Return the commands that come before the box, with the variables that they may use."""
-    users = (k for k, x in enumerate(lines) if _is_early(x.words) and "$" in x.text)
+    users = (k for k, x in enumerate(lines) if is_early(x.words) and "$" in x.text)
     variables = [x.text for x in lines[: max(users, default=0)] if x.words[0] == "variable"]
-    return [*variables, *(x.text for x in lines if _is_early(x.words))]
+    return [*variables, *(x.text for x in lines if is_early(x.words))]
 
 
-def _without_output(text: str) -> str:
+def without_output(text: str) -> str:
     """Return a script without its commands of output and minimisation."""
     commands = re.findall(r'(?:"""[\s\S]*?"""|&[ \t]*\n|.)*\n?', text)
-    return "".join(x for x in commands if not _OUTPUT.fullmatch("".join(x.split()[:1])))
+    return "".join(x for x in commands if not OUTPUT.fullmatch("".join(x.split()[:1])))
 
 
 def before_box(text: str) -> tuple[list[str], str]:
@@ -204,7 +204,7 @@ def before_box(text: str) -> tuple[list[str], str]:
     for line in text.splitlines():
         words = words_of(line, keep_quotes=True)
         goes_on = line.rstrip().endswith("&")
-        if words and _is_early(words) and not (joined or goes_on):
+        if words and is_early(words) and not (joined or goes_on):
             early.append(" ".join(words))
             line = f"# before the box: {line}"
         rest.append(line)
@@ -212,7 +212,7 @@ def before_box(text: str) -> tuple[list[str], str]:
     return early, "\n".join(rest) + "\n"
 
 
-def _without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
+def without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
     """A script in which the lines with exactly these words are comments."""
     lines = text.splitlines(keepends=True)
     return "".join(f"# {x}" if words_of(x) in commands else x for x in lines)
@@ -238,13 +238,13 @@ def name_problem(line: Line, place: Place) -> str:
             return f"{name}: LAMMPS takes letters beyond ASCII out of its commands; rename it"
         is_potential = line.words[0] in ("pair_style", "pair_coeff") and _FILE.fullmatch(name)
         bare = Path(name).name  # LAMMPS looks for it in the folders of LAMMPS_POTENTIALS
-        missing = is_potential and not (_find(place, name) or _find(place, bare))
+        missing = is_potential and not (find(place, name) or find(place, bare))
         if missing and "LAMMPS_POTENTIALS" in os.environ:  # otherwise its folders are unknown
             return f"{name}: no such file of a potential; put it beside the script, or correct it"
     return ""
 
 
-def _find(place: Place, word: str) -> Path | None:
+def find(place: Place, word: str) -> Path | None:
     """The file that a word of a command names, as LAMMPS finds it, or a shipped model."""
     with suppress(QuorumError):  # no LAMMPS wheel: the machine's LAMMPS may know more folders
         use_shipped_potentials()
@@ -265,6 +265,6 @@ def named_files(place: Place, lines: Iterable[Line]) -> dict[str, str]:
     kept = (line for line in lines if line.words[0] not in _REPORTS)
     for word in sorted({word for line in kept for word in words_of(line.text)[1:]}):
         # stored runs have no digests of names with blanks, and must go on
-        if word and not {"$", " "} & {*word} and (file := _find(place, word)):
+        if word and not {"$", " "} & {*word} and (file := find(place, word)):
             digests[file.name if file.parent == DATA else word] = sha256_of(file)
     return digests

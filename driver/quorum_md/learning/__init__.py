@@ -1,7 +1,23 @@
-"""Averages from a DFT code: a committee is fitted to ever more DFT structures until an average is
-known well enough."""
+"""Active learning: fit a committee to a reference method in rounds.
 
-from .._phase_diagram.interface import phase_diagram
-from .loop import learn
+- `common`: the loop, the labels and the fit that the next three share
+- `surrogate`: a fast surrogate for the expensive potential of a phases.toml
+- `diagrams`: `quorum phases` with [dft]
+- `averages`: `quorum learn`
+"""
 
-__all__ = ["learn", "phase_diagram"]
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .averages.loop import learn
+
+__all__ = ["learn"]
+
+
+def __getattr__(name: str) -> Any:
+    """Import `learn` when it is first used, so that `quorum phases` does not wait for it."""
+    if name != "learn":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from .averages.loop import learn
+
+    return learn

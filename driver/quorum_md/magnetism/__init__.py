@@ -16,12 +16,12 @@ At 0 K, `magnons` gives the spin waves of the same energy, and `write_spirit` ha
 for spin dynamics.
 """
 
-from ._magnons import Magnons, magnons
-from ._spirit import write_spirit
 from .couplings import Couplings, read_couplings
 from .curie import Magnet, curie_temperature
 from .estimates import Estimate
+from .magnon_spectrum import Magnons, magnons
 from .spins import Lattice, Spins
+from .spirit import write_spirit
 
 __all__ = [
     "Couplings",

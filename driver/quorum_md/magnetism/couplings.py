@@ -2,27 +2,138 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from itertools import takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from .._compat.pickles import Restorable
-from .._io.text import read_text
-from .._messages import limits
-from .._messages.limits import at_most
-from .._physics.unit_symbols import converted_like, symbol
-from ..arrays import Array, Integers
-from ..errors import QuorumError
+from ..base import checks
+from ..base.arrays import Array, Integers
+from ..base.checks import at_most
+from ..base.text import read_text
+from ..base.unit_symbols import converted_like, symbol
+from ..errors import QuorumError, warn
+from ..migrations.pickles import Restorable
 from ..neighbours import NeighborList, periodic_box
-from ._table_header import ENERGIES_MEV, check_members, convert_columns
-from .tb2j import _read_moments, _signed, read_tb2j
+from ..units import BOHR_A, BOLTZMANN_EV_K, HARTREE_EV
+from .tb2j import read_moments, read_tb2j, signed
 
 if TYPE_CHECKING:
     from ase import Atoms
+
+
+# --------------------------------------------------------------------------------------------------
+# The units and meanings of the columns in a table of couplings, from the comments above it.
+
+ENERGIES_MEV = {  # by names in lower case
+    "mev": 1.0,
+    "ev": 1e3,
+    **dict.fromkeys(("uev", "µev", "μev"), 1e-3),
+    **dict.fromkeys(("ry", "ryd", "rydberg"), 1e3 * HARTREE_EV / 2),
+    **dict.fromkeys(("mry", "mryd"), HARTREE_EV / 2),
+    **dict.fromkeys(("ha", "hartree"), 1e3 * HARTREE_EV),
+    "mha": HARTREE_EV,
+    **dict.fromkeys(("k", "kelvin"), 1e3 * BOLTZMANN_EV_K),
+    **dict.fromkeys(("cm-1", "cm^-1", "cm⁻¹", "1/cm"), 0.1239841984),
+    "thz": 4.135667697,
+}
+_LENGTHS_A = {"å": 1.0, "ang": 1.0, "angstrom": 1.0, "nm": 10.0, "pm": 0.01, "bohr": BOHR_A}
+_COUPLING = r"(?:J(?:ij|iso|\d+|_\w+|_\{\w+\})?(?:\(r\)|/k_?B?)?|couplings?|exchange|units?)"
+_DISTANCE = r"(?:[rd](?:_?ij)?|dist|distances?)"
+_JOINT = r"(?:\s*[(\[{/_:=]\s*|\s+(?:(?:is|are|given|values)\s+)*(?:in\s+(?:units of\s+)?)?)"
+_COUNT = re.compile(r"[nz](_?[rn])?|mult\w*\.?|count|neighbou?rs|degeneracy|shell", re.IGNORECASE)
+_LABEL = re.compile(r"[^\s,;|(\[/]+(?:\s*(?:\([^)]*\)|\[[^]]*\]|/\s*[^\s,;|]+)|\s+in\s+[^\s,]+)*")
+
+
+class Columns(NamedTuple):
+    """The n rows of a table."""
+
+    distances_A: Array  # (n,)
+    couplings_meV: Array  # (n, K)
+    unlabelled: Array  # (n, U) as written: those of several members that no label calls J
+
+
+def convert_columns(path: str, text: str, table: Array) -> Columns:
+    """Distances and couplings from the text of a table and its numbers (n, columns).
+
+    The label of a column takes precedence over other comments.
+
+    Raises:
+        QuorumError: the comments give several units for one column, or no column has couplings.
+    """
+    lines = takewhile(lambda line: line[:1] in ("", "#"), map(str.strip, text.splitlines()))
+    comments = [line.lstrip("# ") for line in lines if re.search(r"\w", line)]
+    header = "\n".join(comments)
+    labels = _find_labels(comments, table.shape[1])
+    members = [k for k in range(1, len(labels)) if not _COUNT.fullmatch(labels[k])]
+    if not members:
+        raise QuorumError(f"{path}: has the columns {' '.join(labels)}, expected J too; add it")
+    length_A = _find_size(path, labels[0], header, _DISTANCE, _LENGTHS_A)
+    sizes_meV = [_find_size(path, labels[k], header, _COUPLING, ENERGIES_MEV) for k in members]
+    if None in sizes_meV:
+        named = _find_units(header, r"(?<![\w.])(?<!\d )", ENERGIES_MEV)
+        if others := [unit for size_meV, unit in named.items() if size_meV != 1]:
+            warn(
+                f"{path}: names {others[0]} in its header, but the couplings are read in meV; "
+                f'state their unit in a line such as "# J in {others[0]}"'
+            )
+    unlabelled = [k for k in members if len(members) > 1 and not labels[k].startswith("J")]
+    couplings_meV = table[:, members] * [size_meV or 1.0 for size_meV in sizes_meV]
+    return Columns(table[:, 0] * (length_A or 1.0), couplings_meV, table[:, unlabelled])
+
+
+def _find_labels(comments: list[str], n_columns: int) -> list[str]:
+    """The last comment that begins with a distance and has a label for each column, or blanks."""
+    for labels in map(_LABEL.findall, reversed(comments)):
+        if len(labels) == n_columns and (
+            re.match(rf"({_DISTANCE}|A)(\b|_)", labels[0], re.IGNORECASE)
+            or labels[0].strip(")]").lower() in _LENGTHS_A
+        ):
+            return labels
+    return [""] * n_columns
+
+
+def _find_size(
+    path: str, label: str, header: str, quantity: str, sizes: Mapping[str, float]
+) -> float | None:
+    """Size of the unit in the label of a column, or else of that after a quantity's name."""
+    units = _find_units(label, r"(?<![^\W_])", sizes)
+    units = units or _find_units(header, rf"\b{quantity}{_JOINT}", sizes)
+    if len(units) > 1:
+        raise QuorumError(
+            f"{path}: has the units {' and '.join(units.values())} in its header, expected one; "
+            'label each column, as in "# r/Å J/meV"'
+        )
+    return next(iter(units), None)
+
+
+def _find_units(text: str, before: str, sizes: Mapping[str, float]) -> dict[float, str]:
+    """The units that follow a pattern, by their sizes. A small k is Boltzmann's constant."""
+    names = "|".join(map(re.escape, sizes))
+    found = re.findall(rf"{before}({names})(?![\w-]|\s*=)", text, re.IGNORECASE)
+    return {sizes[unit.lower()]: unit for unit in found if unit != "k" and unit.lower() in sizes}
+
+
+def check_members(path: str, values: Array, n_neighbours: Array) -> None:
+    """Refuse columns (n, K) that are taken for couplings, but are the sizes (n,) of the shells."""
+    if not np.isclose(values.T, n_neighbours).all(axis=1).any():
+        return
+    sentence = (
+        f"{path}: has a column with the numbers of neighbours ({n_neighbours[0]:g} in the first "
+        'row), expected couplings; remove it, or label the columns, as in "# r N J"'
+    )
+    if len(values) > 1:
+        raise QuorumError(sentence)
+    warn(sentence)  # one number may be equal by chance
+
+
+# --------------------------------------------------------------------------------------------------
+# Exchange couplings of a committee, from files of other programs, tables and fitted models.
 
 _SAME_DISTANCE_A = 0.05  # tolerance for matching a pair to a row of a table
 
@@ -62,7 +173,7 @@ class Couplings(Restorable):
     @cached_property
     def isotropic(self) -> bool:
         """True if all tensors are J times the unit matrix."""
-        parts = _exchange_eV(self)
+        parts = exchange_eV(self)
         return np.allclose(self.tensors_eV, parts[:, :, None, None] * np.eye(3), atol=1e-9)
 
 
@@ -93,7 +204,7 @@ def read_couplings(
         if "exchange_pairs=" in text:
             parts.append(_frame(path))
         elif "Exchange:" in text:
-            parts.append(Couplings(*read_tb2j(path, text), _read_moments(text)))
+            parts.append(Couplings(*read_tb2j(path, text), read_moments(text)))
         else:
             parts.append(_table(path, text, atoms, magnetic))
     parts = [_from_both_ends(part) for part in parts]
@@ -116,7 +227,7 @@ def read_couplings(
     return _magnetic(full, magnetic)
 
 
-def _with_easy_axis(couplings: Couplings, easy_axis_eV: Array | None) -> Couplings:
+def with_easy_axis(couplings: Couplings, easy_axis_eV: Array | None) -> Couplings:
     """Give all atoms the anisotropy (3, 3), if any; raises `QuorumError` if they have one."""
     if easy_axis_eV is None:
         return couplings
@@ -127,7 +238,7 @@ def _with_easy_axis(couplings: Couplings, easy_axis_eV: Array | None) -> Couplin
     return replace(couplings, anisotropy_eV=easy_axis_eV)
 
 
-def _mean(couplings: Couplings, members: Sequence[int]) -> Couplings:
+def average_members(couplings: Couplings, members: Sequence[int]) -> Couplings:
     """Couplings with a single member: the mean of `members`, with the signs of the first one."""
     chosen = list(members)
     moments = couplings.moments_muB[chosen]
@@ -139,24 +250,24 @@ def _mean(couplings: Couplings, members: Sequence[int]) -> Couplings:
     )
 
 
-def _vectors_A(couplings: Couplings) -> Array:
+def compute_pair_vectors_A(couplings: Couplings) -> Array:
     """(P, 3) vector from the first atom of each pair to the second."""
     atoms, pairs = couplings.atoms, couplings.pairs
     within = atoms.positions[pairs[:, 1]] - atoms.positions[pairs[:, 0]]
     return np.asarray(within + pairs[:, 2:] @ atoms.cell.array)
 
 
-def _exchange_eV(couplings: Couplings) -> Array:
+def exchange_eV(couplings: Couplings) -> Array:
     """(K, P) isotropic part J of the tensors."""
     return np.asarray(np.einsum("kpaa->kp", couplings.tensors_eV) / 3)
 
 
-def _dm_vectors(tensors: Array) -> Array:
+def dm_vectors(tensors: Array) -> Array:
     """(P, 3) Dzyaloshinskii-Moriya vectors D of tensors (P, 3, 3): S·T S′ has D·(S × S′)."""
     return np.asarray((tensors - tensors.swapaxes(1, 2))[:, (1, 2, 0), (2, 0, 1)] / 2)
 
 
-def _summed(pairs: Integers, tensors_eV: Array) -> tuple[Integers, Array]:
+def summed(pairs: Integers, tensors_eV: Array) -> tuple[Integers, Array]:
     """The distinct ones among pairs (P, 5), each with the sum of its tensors (K, P, 3, 3)."""
     distinct, place = np.unique(pairs, axis=0, return_inverse=True)
     sums = np.zeros((len(tensors_eV), len(distinct), 3, 3))
@@ -164,16 +275,16 @@ def _summed(pairs: Integers, tensors_eV: Array) -> tuple[Integers, Array]:
     return distinct, sums
 
 
-def _reversed(pairs: Integers) -> Integers:
+def reverse_pairs(pairs: Integers) -> Integers:
     """(P, 5) the same pairs, seen from their other ends."""
     return np.column_stack([pairs[:, 1], pairs[:, 0], -pairs[:, 2:]])
 
 
-def _symmetrised(couplings: Couplings) -> Couplings:
+def symmetrised(couplings: Couplings) -> Couplings:
     """Couplings of the same energy, in which both ends of each pair have the same share."""
     tensors, single = couplings.tensors_eV, couplings.anisotropy_eV
-    pairs, sums = _summed(
-        np.concatenate([couplings.pairs, _reversed(couplings.pairs)]),
+    pairs, sums = summed(
+        np.concatenate([couplings.pairs, reverse_pairs(couplings.pairs)]),
         np.concatenate([tensors, tensors.swapaxes(2, 3)], axis=1),
     )
     single = (single + single.swapaxes(2, 3)) / 2
@@ -183,7 +294,7 @@ def _symmetrised(couplings: Couplings) -> Couplings:
 def _from_both_ends(part: Couplings) -> Couplings:
     """Add the pair j to i wherever a file lists only i to j."""
     listed = set(map(tuple, part.pairs.tolist()))
-    back = _reversed(part.pairs)
+    back = reverse_pairs(part.pairs)
     missing = [k for k, pair in enumerate(map(tuple, back.tolist())) if pair not in listed]
     turned = part.tensors_eV[:, missing].transpose(0, 1, 3, 2)
     pairs = np.concatenate([part.pairs, back[missing]])
@@ -219,7 +330,7 @@ def _computed_moments(atoms: Atoms) -> Array:
         getattr(atoms.calc, "results", {}).get("magmoms", atoms.arrays.get("magmoms"))
     )
     is_usable = moments.shape[:1] == (len(atoms),) and moments.dtype.kind in "if"
-    return _signed(moments) if is_usable else np.array(np.nan)
+    return signed(moments) if is_usable else np.array(np.nan)
 
 
 def _model(path: str, atoms: Atoms | None) -> Couplings:
@@ -245,9 +356,9 @@ def _size_meV(path: str, unit: str) -> float:
 
 def _frame(path: str) -> Couplings:
     """Couplings in the last structure of an extended XYZ file."""
-    from ..structures.read import _read_without_options
+    from ..structures.read import read_without_options
 
-    (atoms,) = _read_without_options(path, "-1")
+    (atoms,) = read_without_options(path, "-1")
     try:
         pairs = np.array(atoms.info["exchange_pairs"], dtype=np.int64).reshape(-1, 5)
         values = np.array(atoms.info["exchange"], dtype=float).reshape(1, len(pairs))
@@ -266,11 +377,11 @@ def _check_reach(path: str, distances_A: Array, atoms: Atoms, n_members: int) ->
         raise QuorumError(f"{path}: got the distance {distances_A.min():g} Å, expected above 0")
     reach_A = float(distances_A.max())
     advice = "write the distances of the first column in Å"
-    at_most(f"{path}: distance", reach_A, limits.COUPLING_DISTANCE_A, "Å", advice)
+    at_most(f"{path}: distance", reach_A, checks.COUPLING_DISTANCE_A, "Å", advice)
     n_pairs = len(atoms) ** 2 / atoms.get_volume() * 4 / 3 * np.pi * reach_A**3
     advice = "leave out the last rows, or give a smaller --structure, with lengths in Å"
     what = "couplings (pairs × members)"
-    at_most(path, round(n_pairs * n_members), limits.COUPLINGS, what, advice)
+    at_most(path, round(n_pairs * n_members), checks.COUPLINGS, what, advice)
 
 
 def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -> Couplings:

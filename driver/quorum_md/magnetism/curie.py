@@ -10,19 +10,79 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import brentq
 
-from .._compat.pickles import Restorable
-from .._messages import limits
-from .._messages.limits import at_most
-from .._messages.reasons import verdict_of
-from .._physics.ladders import plan
-from ..arrays import Array, Integers
-from ..averages._origin import Origin
+from ..averages.equilibration import transient
+from ..averages.ladders import plan
+from ..averages.origin import Origin
+from ..averages.timeseries import variance_of_mean
+from ..averages.verdict import INDEPENDENT_DOUBTFUL, INDEPENDENT_INVALID
+from ..base import checks
+from ..base.arrays import Array, Integers
+from ..base.checks import MAGNON_SPINS, at_most
+from ..base.reasons import Kind, Reason, verdict_of
 from ..errors import QuorumError, progress
-from ._verdict import judge, judge_order
-from .couplings import Couplings, _mean, _with_easy_axis
+from ..migrations.pickles import Restorable
+from .couplings import Couplings, average_members, symmetrised, with_easy_axis
 from .estimates import Estimate, Pooled, with_errors
+from .ground_state import collinear_order
+from .magnon_verdict import of_moments
+from .moments import has_moments
 from .order import highest_K, refuse_disorder, repeats_for
 from .spins import Lattice, Sampled, Spins, directions
+
+# --------------------------------------------------------------------------------------------------
+# The verdict on a Curie temperature.
+
+_MOST_SIZE_ERROR = 0.02  # of the Curie temperature; it was measured on lattices with less
+_LONGEST_START = 0.2  # part of the measurements in which the order may still relax
+
+
+def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, list[str]]:
+    """Verdict and reasons, from the order of the large lattice at the transition."""
+    order2 = large.order2[:, np.abs(large.temperatures_K - curie_K).argmin()]
+    n_independent = float(order2.var() / variance_of_mean(order2))
+    reasons: list[str] = []
+    if n_independent < INDEPENDENT_DOUBTFUL:
+        reasons.append(
+            Reason(
+                Kind.SHORT_RUN,
+                f"only {int(n_independent)} independent measurements at the transition, expected "
+                f"{INDEPENDENT_DOUBTFUL:.0f}",
+                "take more --measurements",
+                level="invalid" if n_independent < INDEPENDENT_INVALID else "doubtful",
+            )
+        )
+    if (n_start := transient(order2)) > _LONGEST_START * len(order2):
+        reasons.append(
+            Reason(
+                Kind.DRIFT,
+                f"the order still relaxes in the first {n_start} of {len(order2)} measurements",
+                "take more --measurements",
+            )
+        )
+    if size_error_K > _MOST_SIZE_ERROR * curie_K:
+        reasons.append(
+            Reason(
+                Kind.FINITE_SIZE,
+                f"the size of the lattices changes the result by {size_error_K / curie_K:.1%}, "
+                f"expected at most {_MOST_SIZE_ERROR:.0%}",
+                "take more --spins",
+            )
+        )
+    return verdict_of(reasons), reasons
+
+
+def judge_order(couplings: Couplings) -> list[str]:
+    """A reason if the best collinear order contradicts the moments of the files."""
+    if not has_moments(couplings) or len(couplings.atoms) > MAGNON_SPINS:  # the search is dense
+        return []
+    mean = symmetrised(average_members(couplings, range(couplings.n_members)))
+    flips, signs = collinear_order(mean)
+    in_next_cell = -signs if flips.any() else signs
+    return of_moments(np.tile(mean.moments_muB[0], 2), np.append(signs, in_next_cell))
+
+
+# --------------------------------------------------------------------------------------------------
+# The temperature at which magnetic order ends.
 
 _RANGE = 0.5, 1.2  # lowest and highest temperature, in Curie temperatures
 _SEARCH = 24  # number of temperatures in the short runs that find the range
@@ -86,13 +146,13 @@ def curie_temperature(
     Raises:
         QuorumError: the spins do not order, or the transition is outside the range.
     """
-    at_most("--spins", n_spins, limits.SPINS)
-    at_most("--measurements", n, limits.MEASUREMENTS)
-    couplings = _with_easy_axis(couplings, easy_axis_eV)
+    at_most("--spins", n_spins, checks.SPINS)
+    at_most("--measurements", n, checks.MEASUREMENTS)
+    couplings = with_easy_axis(couplings, easy_axis_eV)
     repeats = repeats_for(couplings, n_spins)
     n_pairs = len(couplings.pairs) * int(np.prod(repeats)) * 2 ** len(directions(couplings))
     advice = "take fewer --spins, or leave out the farthest couplings"
-    at_most("lattice", n_pairs, limits.LATTICE_PAIRS, "pairs of spins", advice)
+    at_most("lattice", n_pairs, checks.LATTICE_PAIRS, "pairs of spins", advice)
     small = Lattice(couplings, repeats)
     refuse_disorder(couplings, small)
     runs = _sample(couplings, small, repeats, range_K, n, seed)
@@ -225,7 +285,7 @@ def _sample(
     """Run the small lattice, one with twice its edges, and members that are far from the mean."""
     along = directions(couplings)
     twice = np.where(np.isin(range(3), along), 2 * repeats, repeats)
-    large = Lattice(_mean(couplings, range(couplings.n_members)), twice)
+    large = Lattice(average_members(couplings, range(couplings.n_members)), twice)
 
     def moves(range_K: tuple[float, float], *lattices: Lattice) -> float:
         return sum((1.2 * n * x.n * len(_ladder(x, range_K)) for x in lattices), 0.0)
@@ -244,7 +304,7 @@ def _sample(
         work.plan(moves(limits_K, small, large))
         grid_K = np.linspace(*limits_K, _CURVE_POINTS)
         runs = _Runs(run(small, 1), run(large, 2), {}, grid_K, len(along))
-        alone = {k: Lattice(_mean(couplings, [k]), repeats) for k in runs.far_members()}
+        alone = {k: Lattice(average_members(couplings, [k]), repeats) for k in runs.far_members()}
         work.plan(moves(limits_K, *alone.values()))
         for k, lattice in alone.items():
             runs.alone[k] = run(lattice, 3 + k)

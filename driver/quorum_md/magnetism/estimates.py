@@ -8,12 +8,12 @@ from dataclasses import InitVar, dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from .._messages.reasons import Sentences
-from ..arrays import Array
-from ..averages._origin import Origin
-from ..averages._result import Result
 from ..averages.ensemble import solve_mbar
 from ..averages.expansion import spread
+from ..averages.origin import Origin
+from ..averages.result import Result
+from ..base.arrays import Array
+from ..base.reasons import Sentences
 from ..errors import progress
 from ..units import BOLTZMANN_EV_K
 from .spins import Sampled

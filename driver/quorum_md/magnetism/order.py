@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ..arrays import Integers
+from ..base.arrays import Integers
 from ..errors import QuorumError, warn
 from ..units import BOLTZMANN_EV_K
 from .couplings import Couplings

@@ -13,12 +13,12 @@ from numpy.typing import NDArray
 from scipy.sparse import coo_matrix, csr_matrix, vstack
 from scipy.sparse.linalg import ArpackNoConvergence, eigsh
 
-from .._compat.pickles import Restorable
-from .._physics.ladders import Exchange
-from ..arrays import Array, Integers
+from ..averages.ladders import Exchange
+from ..base.arrays import Array, Integers
 from ..errors import QuorumError, progress
+from ..migrations.pickles import Restorable
 from ..units import BOLTZMANN_EV_K
-from .couplings import Couplings, _exchange_eV
+from .couplings import Couplings, exchange_eV
 
 Directions = NDArray[Any]  # in single or double precision
 
@@ -42,7 +42,7 @@ class Lattice:
 
     def __init__(self, couplings: Couplings, repeats: Sequence[int] | Integers) -> None:
         tensors = couplings.tensors_eV
-        parts = _exchange_eV(couplings)
+        parts = exchange_eV(couplings)
         table = parts if couplings.isotropic else tensors.reshape(len(tensors), -1)
         self._n_pairs = len(couplings.pairs)
         u, size, rows = np.linalg.svd(table, full_matrices=False)

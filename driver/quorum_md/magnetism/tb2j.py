@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import ArrayLike
 
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
 from ..errors import QuorumError, warn
 
 if TYPE_CHECKING:
@@ -75,15 +75,15 @@ def _coupled_atoms(text: str) -> dict[str, list[str]]:
     return {w[0]: w[1:] for w in words if len(w) > 4 and w[0] in named}
 
 
-def _read_moments(text: str) -> Array:
+def read_moments(text: str) -> Array:
     """(N,) moments of the atoms of `read_tb2j` in Bohr magnetons; NaN if they cannot be read."""
     try:
-        return _signed(np.array([row[4:] for row in _coupled_atoms(text).values()], dtype=float))
+        return signed(np.array([row[4:] for row in _coupled_atoms(text).values()], dtype=float))
     except ValueError:
         return np.array(np.nan)
 
 
-def _signed(moments: ArrayLike) -> Array:
+def signed(moments: ArrayLike) -> Array:
     """(N,) moments as they are, or the lengths of vectors (N, 3), negative against the longest."""
     values = np.asarray(moments, dtype=float)
     if values.ndim < 2:

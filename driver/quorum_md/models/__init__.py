@@ -5,10 +5,10 @@ Importing this package does not import torch; loading a model file does.
 
 import sys
 
-from ._scaled import Calibrated
 from .compiled import import_metatensor
 from .load import load_potential
 from .potential import Potential, Prediction
+from .scaled import Calibrated
 
 if "torch_geometric" in sys.modules:
     import_metatensor()

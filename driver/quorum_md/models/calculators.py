@@ -22,16 +22,16 @@ from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols, covalent_radii, reference_states
 from ase.stress import voigt_6_to_full_3x3_stress
 
-from .._physics.copies import describe_copies, find_originals
-from ..arrays import Array
+from ..averages.members import describe_copies, find_originals
+from ..base.arrays import Array
 from ..errors import QuorumError, QuorumWarning, few
 from . import member_files
-from ._alarm import alarm_of
-from ._data_range import common as common_range
-from ._processor_time import add_delegated
+from .alarm import alarm_of
+from .data_range import common as common_range
 from .frozen import Frozen, JoinedFrozen, near_rows
 from .member_files import CalculatorResults, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
+from .processor_time import add_delegated
 
 
 class AsePotential(Potential):
@@ -179,7 +179,7 @@ def elemental_crystal(number: int) -> Atoms:
     return bulk(symbol, "fcc", a=2**1.5 * 1.05 * covalent_radii[number])
 
 
-def _joined_gradient(
+def joined_gradient(
     parts: Sequence[Evaluation], cotangents: Array
 ) -> tuple[list[Array], list[Array]]:
     """`Evaluation.gradient` of columns that stand side by side."""
@@ -191,7 +191,7 @@ def _joined_gradient(
     return [np.sum(f, axis=0) for f in forces], [np.sum(w, axis=0) for w in virials]
 
 
-class _CopiesWarning(QuorumWarning):
+class CopiesWarning(QuorumWarning):
     """Some models of a committee have the same energy."""
 
 
@@ -272,12 +272,12 @@ class JoinedPotential(Potential):
             rows = zip(*tables, shifts, strict=True)
             atom_energies = [np.concatenate(parts_of, axis=1) + shift for *parts_of, shift in rows]
 
-        return Evaluation(energies, atom_energies, partial(_joined_gradient, parts))
+        return Evaluation(energies, atom_energies, partial(joined_gradient, parts))
 
     def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         parts = [p._remainders(structures, gradients) for p in self.parts]
         energies = np.concatenate([part.energies_eV for part in parts], axis=1)
-        return Evaluation(energies, None, partial(_joined_gradient, parts))
+        return Evaluation(energies, None, partial(joined_gradient, parts))
 
     def _warn_of_copies(self, parts: Sequence[Evaluation]) -> None:
         """Name the models whose first members have equal energies."""
@@ -285,7 +285,7 @@ class JoinedPotential(Potential):
         originals = find_originals(np.transpose([part.energies_eV[:, 0] for part in parts]))
         names = [part.name for part in self.parts]
         if copies := describe_copies(originals, names if len({*names}) == len(names) else ()):
-            warnings.warn(f"in the committee, {copies}", _CopiesWarning, stacklevel=2)
+            warnings.warn(f"in the committee, {copies}", CopiesWarning, stacklevel=2)
 
     def _compare(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> None:
         """Refuse members with different zeros of energy; once for each composition."""

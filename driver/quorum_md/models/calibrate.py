@@ -12,25 +12,25 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._compat.pickles import Restorable
-from .._io.model_notes import FIT_KEY
-from .._io.outputs import ModelFile, _CalibratedFile
-from .._io.tables import PathLike
-from ..arrays import Array
 from ..averages import reliability
-from ..averages._rounding import rounded
+from ..averages.result import rounded
+from ..base.arrays import Array
+from ..base.model_notes import FIT_KEY
+from ..base.outputs import CalibratedFile, ModelFile
+from ..base.tables import PathLike
 from ..errors import QuorumError, progress, warn
+from ..migrations.pickles import Restorable
 from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
-from ._built_in import SEEN_KEY
-from ._scaled import write_members
+from .built_in import SEEN_KEY
 from .committee import assemble, save
 from .compiled import CompiledPotential, compiled
-from .density._redraw import training_and_held_out, with_new_members
+from .density.redraw import training_and_held_out, with_new_members
 from .load import find_model, load_quietly, several
 from .metatomic import MetatomicPotential
 from .potential import Potential
+from .scaled import write_members
 
 
 @dataclass(frozen=True)
@@ -110,7 +110,7 @@ def calibrate(
     if len(files) == 1 and path.suffix not in (".py", ".model"):
         potential = one_file = MetatomicPotential(path, device, extensions=extensions)
     elif out.suffix == ".py":
-        _CalibratedFile(out).check()
+        CalibratedFile(out).check()
         potential = load_quietly(files, device, extensions=extensions)
     else:
         raise QuorumError(

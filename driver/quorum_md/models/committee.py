@@ -34,16 +34,16 @@ from ase.data import atomic_numbers, covalent_radii
 from metatensor.torch import Labels, TensorMap
 from torch import Tensor
 
-from .._io.files import write_atomically, writing
-from .._io.model_notes import SOURCES_KEY, carried
-from .._io.outputs import ModelFile
+from ..base.files import write_atomically, writing
+from ..base.model_notes import SOURCES_KEY, carried
+from ..base.outputs import ModelFile
 from ..errors import QuorumError
-from ._built_in import REMAINDERS
-from ._data_range import RANGE_KEY, as_metadata
-from ._foreign import refuse_foreign
-from ._mace_export import export_mace
+from .built_in import REMAINDERS
 from .calculators import AsePotential, JoinedPotential, mace_calculator
-from .density import _needs_remainders, _remainder_output, energy_map
+from .data_range import RANGE_KEY, as_metadata
+from .density import energy_map, needs_remainders, remainder_output
+from .files import refuse_foreign
+from .mace_export import export_mace
 from .metatomic import (
     ALPHA_ERROR_KEY,
     ALPHA_KEY,
@@ -120,7 +120,7 @@ def energy_outputs(
     return results
 
 
-def _remainder_options(length_unit: str, selected: Optional[Labels]) -> mta.ModelEvaluationOptions:
+def remainder_options(length_unit: str, selected: Optional[Labels]) -> mta.ModelEvaluationOptions:
     """The request for the remainders of a model."""
     outputs = {"quorum::remainders": mta.ModelOutput(unit="eV", sample_kind="system")}
     return mta.ModelEvaluationOptions(length_unit, outputs, selected)
@@ -175,8 +175,8 @@ class Committee(torch.nn.Module):
             block = model(systems, options, False)[name].block()
             columns.append(dense_rows(block, first, owner.shape[0]))
             remainders.append(columns[-1].new_zeros([len(systems), columns[-1].shape[1]]))
-            if self.has_remainders[m] and _needs_remainders(outputs):
-                own = model(systems, _remainder_options(self.length_unit, selection), False)
+            if self.has_remainders[m] and needs_remainders(outputs):
+                own = model(systems, remainder_options(self.length_unit, selection), False)
                 remainders[-1] = remainders[-1] + own["quorum::remainders"].block().values
 
         base = columns[-1]
@@ -257,7 +257,7 @@ def assemble(
     capabilities = mta.ModelCapabilities(
         # metatomic warns of variants of the energy that have no description
         outputs={n: mta.ModelOutput(unit="eV", sample_kind=kind, description=n) for n in names}
-        | _remainder_output(any(module.has_remainders)),
+        | remainder_output(any(module.has_remainders)),
         atomic_types=[atomic_numbers[s] for s in joined.species],
         interaction_range=joined.interaction_range_A / mta.unit_conversion_factor(unit, "angstrom"),
         length_unit=unit,
@@ -305,7 +305,7 @@ def save(model: mta.AtomisticModel, out: Path, extensions: Collection[str] = ())
     file.check()
     # first in memory: torch would end the process if the disk were full, and metatomic would empty
     # the folder of the libraries
-    with _scratch_file() as (scratch, name), TemporaryDirectory() as libraries:
+    with scratch_file() as (scratch, name), TemporaryDirectory() as libraries:
         model.save(name, collect_extensions=libraries if extensions else None)
         data = _tidied(scratch, out.stem, extensions)
         if extensions:
@@ -317,7 +317,7 @@ def save(model: mta.AtomisticModel, out: Path, extensions: Collection[str] = ())
 
 
 @contextmanager
-def _scratch_file() -> Iterator[tuple[BinaryIO, str]]:
+def scratch_file() -> Iterator[tuple[BinaryIO, str]]:
     """An empty file with its path: in memory on Linux, else on the disk."""
     if hasattr(os, "memfd_create"):
         with open(os.memfd_create("model"), "rb") as scratch:

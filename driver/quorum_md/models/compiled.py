@@ -29,18 +29,12 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols
 
-from .._io.files import sha256_of, write_atomically
-from .._processes.native import (
-    _KERNEL_MADE_OF,
-    _open_kernel_library,
-    kept_folder,
-    make_folder,
-    n_threads,
-)
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.files import sha256_of, write_atomically
+from ..base.native import KERNEL_MADE_OF, kept_folder, make_folder, n_threads, open_kernel_library
 from ..errors import QuorumError, warn
 from ..neighbours import Neighbours
-from ._built_in import (
+from .built_in import (
     CHARGED,
     COMMITTEE,
     NETWORK,
@@ -49,14 +43,14 @@ from ._built_in import (
     class_of,
     may_have_charges,
 )
-from ._data_range import RANGE_KEY, of_file
-from ._ewald import Ewald
-from ._foreign import refuse_foreign
-from ._kernel_batch import _DOUBLES, _INTS, _LONGS, _Batch, _Results, _Struct
-from ._weight_layout import remainder_head, with_changed_weights
+from .data_range import RANGE_KEY, of_file
+from .ewald import Ewald
+from .files import refuse_foreign
 from .frozen import Frozen, Question, near_of, rows_of
+from .kernel_batch import DOUBLES, INTS, LONGS, Batch, Results, Struct
 from .potential import DATA, Evaluation, Potential
 from .torchscript import read_torchscript
+from .weight_layout import remainder_head, with_changed_weights
 
 if TYPE_CHECKING:
     from .metatomic import MetatomicPotential
@@ -90,49 +84,49 @@ _STEP = 2.0**-24  # of the finite difference in the weights that gives forces of
 _SIZES = "snaqthgk"  # sizes that the kernel gets, in this order
 
 
-class _Density(_Struct):
+class _Density(Struct):
     _fields_ = (
         ("sizes", ctypes.c_int * len(_SIZES)),
         ("single_precision", ctypes.c_int),
         ("cutoff_A", ctypes.c_double),
-        ("numbers", _INTS),
-        ("tensors", _DOUBLES * len(_TENSORS)),
+        ("numbers", INTS),
+        ("tensors", DOUBLES * len(_TENSORS)),
         ("lengths", ctypes.c_int64 * len(_TENSORS)),
-        ("remainder_weights", _DOUBLES),
+        ("remainder_weights", DOUBLES),
         ("n_remainder_weights", ctypes.c_int64),
-        ("remainder_head", _DOUBLES),
+        ("remainder_head", DOUBLES),
     )
 
 
-class _Structure(_Struct):
+class _Structure(Struct):
     _fields_ = (
         ("n_threads", ctypes.c_int),
         ("n_atoms", ctypes.c_int64),
         ("n_edges", ctypes.c_int64),
-        ("numbers", _INTS),
-        ("pairs", _LONGS),
-        ("vectors_A", _DOUBLES),
-        ("cotangents", _DOUBLES),
-        ("rows_eV", _DOUBLES),
-        ("forces_eV_A", _DOUBLES),
-        ("virial_eV", _DOUBLES),
+        ("numbers", INTS),
+        ("pairs", LONGS),
+        ("vectors_A", DOUBLES),
+        ("cotangents", DOUBLES),
+        ("rows_eV", DOUBLES),
+        ("forces_eV_A", DOUBLES),
+        ("virial_eV", DOUBLES),
     )
 
 
-class _Questions(_Struct):
+class _Questions(Struct):
     _fields_ = (
         ("n_threads", ctypes.c_int),
         ("n_atoms", ctypes.c_int64),
-        ("first_edge", _LONGS),
-        ("second", _LONGS),
-        ("vectors_A", _DOUBLES),
-        ("numbers", _INTS),
+        ("first_edge", LONGS),
+        ("second", LONGS),
+        ("vectors_A", DOUBLES),
+        ("numbers", INTS),
         ("n_questions", ctypes.c_int64),
-        ("center_starts", _LONGS),
-        ("centers", _LONGS),
-        ("site_starts", _LONGS),
-        ("sites", _LONGS),
-        ("site_numbers", _INTS),
+        ("center_starts", LONGS),
+        ("centers", LONGS),
+        ("site_starts", LONGS),
+        ("sites", LONGS),
+        ("site_numbers", INTS),
     )
 
 
@@ -179,7 +173,7 @@ class DensityKernel:
 
     def evaluate(
         self, numbers: Integers, pairs: Integers, vectors_A: Array, cotangents: Array | None
-    ) -> _Results:
+    ) -> Results:
         """Evaluate a structure from its full neighbour list.
 
         Args:
@@ -199,7 +193,7 @@ class DensityKernel:
         self.call("evaluate", self.handle, ctypes.byref(structure))
         return results
 
-    def of_atoms(self, atoms: Atoms, slot: int) -> Callable[[Array | None], _Results]:
+    def of_atoms(self, atoms: Atoms, slot: int) -> Callable[[Array | None], Results]:
         """Make a function that evaluates a structure as it is now, whatever becomes of *atoms*.
 
         The function takes factors (M,) of the members, or None for energies alone. It returns the
@@ -209,7 +203,7 @@ class DensityKernel:
         The kernel finds the neighbours. It keeps them for the next structure in this *slot* of a
         batch, which in dynamics has moved only a little.
         """
-        batch = _Batch(self, [atoms], slot)
+        batch = Batch(self, [atoms], slot)
         return lambda cotangents: batch.evaluate([0], cotangents)[0]
 
 
@@ -243,7 +237,7 @@ class CompiledPotential(Potential):
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """See `Potential.forward`. Gradients of the mean are computed with the energies."""
-        batch = _Batch(self.kernel, structures)
+        batch = Batch(self.kernel, structures)
         of_mean = batch.evaluate(range(len(structures)), self._mean if gradients else None)
 
         def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
@@ -266,7 +260,7 @@ class CompiledPotential(Potential):
         if not self._has_remainders:
             return super()._remainders(structures, gradients)
 
-        def displaced(slot: int, factors: Array) -> _Results:
+        def displaced(slot: int, factors: Array) -> Results:
             return self._displaced(factors).of_atoms(structures[slot], slot)(np.ones(1))
 
         origins = [displaced(k, 0 * self._mean) for k in range(len(structures) * gradients)]
@@ -276,7 +270,7 @@ class CompiledPotential(Potential):
             forces, virials = ([(a[n] - b[n]) / _STEP for a, b in pairs] for n in (1, 2))
             return forces, virials
 
-        return Evaluation(_Batch(self.kernel, structures).remainders_eV(), None, gradient)
+        return Evaluation(Batch(self.kernel, structures).remainders_eV(), None, gradient)
 
     def _displaced(self, factors: Array) -> DensityKernel:
         """The mean, with its weights moved by `_STEP` along a combination (K,) of remainders."""
@@ -318,7 +312,7 @@ class _FrozenKernel(Frozen):
             np.array([number for question in questions for number in question.numbers]),
         )
         rows = np.empty((center_starts[-1], self._kernel.n_members))
-        result = _DOUBLES(rows.ctypes.data)
+        result = DOUBLES(rows.ctypes.data)
         self._kernel.call("answers", self._kernel.handle, ctypes.byref(struct), result)
         self.potential.check_finite([rows])
         return np.split(rows, center_starts[1:-1])
@@ -337,7 +331,7 @@ def open_file(
             return CompiledPotential(path, digest, parameters_of_shipped(path, dtype))
         # If the kept weights cannot be used, the file itself is opened, which reports any problem.
         with suppress(QuorumError, OSError, ValueError, KeyError, EOFError, zipfile.BadZipFile):
-            content = io.BytesIO(_kept(digest, dtype).read_bytes())
+            content = io.BytesIO(kept(digest, dtype).read_bytes())
             with np.load(content) as archive:  # this also compares checksums
                 return CompiledPotential(path, digest, dict(archive))
     import_metatensor()
@@ -346,7 +340,7 @@ def open_file(
     return compiled(MetatomicPotential(path, device, dtype, extensions))
 
 
-def _needs_kspace(path: Path) -> bool:
+def needs_kspace(path: Path) -> bool:
     """True for a file whose charges `pair_style quorum` leaves to the kspace_style of LAMMPS."""
     return may_have_charges(path) and open_file(path)._charges_e is not None
 
@@ -385,16 +379,16 @@ def compiled(potential: MetatomicPotential) -> Potential:
     np.savez(content, **parameters)
     with suppress(QuorumError, OSError):  # with a read-only home, the next start imports torch
         for dtype in {potential.dtype, potential.asked_dtype}:
-            file = _kept(potential.digest, dtype)
+            file = kept(potential.digest, dtype)
             make_folder(file.parent)  # the library may be that of the installation
             write_atomically(file, content.getvalue())
     return by_kernel
 
 
-def _kept(digest: str, dtype: str | None) -> Path:
+def kept(digest: str, dtype: str | None) -> Path:
     """File in which `compiled` keeps checked weights, for this version of the code."""
     name = f"{digest[:40]}-{dtype or 'own'}-{sha256_of(__file__)[:8]}.npz"
-    return kept_folder("kernel", _KERNEL_MADE_OF) / name
+    return kept_folder("kernel", KERNEL_MADE_OF) / name
 
 
 def _agree(by_kernel: CompiledPotential, model: MetatomicPotential) -> bool:
@@ -419,7 +413,7 @@ def _agree(by_kernel: CompiledPotential, model: MetatomicPotential) -> bool:
 @cache
 def kernel_code() -> ctypes.CDLL:
     """Library with the compiled kernel; QuorumError or OSError if it cannot be compiled."""
-    library = _open_kernel_library()
+    library = open_kernel_library()
     library.quorum_density_open.restype = ctypes.c_void_p
     return library
 
@@ -433,7 +427,7 @@ def parameters_of(potential: MetatomicPotential) -> dict[str, Any] | None:
         return None
     if len(potential.requests) != 1 or not potential.requests[0].full_list:
         return None
-    parts = _network(potential.model.module)
+    parts = find_network(potential.model.module)
     if parts is None:
         return None
     network, tensors = parts
@@ -453,7 +447,7 @@ def parameters_of(potential: MetatomicPotential) -> dict[str, Any] | None:
 def parameters_of_shipped(path: Path, dtype: str | None = None) -> dict[str, Any]:
     """Parameters for `DensityKernel` from a file of the package, read without torch."""
     model = read_torchscript(path)
-    parts = _network(model)
+    parts = find_network(model)
     assert parts is not None
     declared = model._capabilities
     known = np.array(declared.atomic_types)
@@ -474,14 +468,14 @@ def _parameters(
     }
 
 
-def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
+def find_network(module: Any) -> tuple[Any, dict[str, Any]] | None:
     """Network of a file, alone or inside a committee, and its tensors; None for other models."""
     kind = class_of(module)
     if COMMITTEE.fullmatch(kind):
         models = list(module.models.children())
         if len(models) != 1 or module.has_baseline:
             return None
-        parts = _network(models[0].module)
+        parts = find_network(models[0].module)
         if parts is not None and parts[1]["deviation_weight"].shape[1] > 1:
             if module.names[0] != "energy_ensemble":
                 return None
@@ -496,7 +490,7 @@ def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
                 tensors["remainder_weights"] = module.alpha * weights
         return parts
     if CHARGED.fullmatch(kind):
-        parts, charges_e = _network(module.short_range), charges_of(module)
+        parts, charges_e = find_network(module.short_range), charges_of(module)
         return (
             None
             if not parts or not charges_e
@@ -504,7 +498,7 @@ def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
         )
     if not NETWORK.fullmatch(kind):
         inner = getattr(module, "module", None)
-        return None if inner is None else _network(inner)
+        return None if inner is None else find_network(inner)
     tensors, remainder_format = {}, getattr(module, "remainder_format", 0)
     if remainder_format > TUNED_REMAINDER_FORMAT:
         return None

@@ -23,19 +23,19 @@ from ase.data import atomic_numbers
 from metatensor.torch import Labels, TensorMap
 from torch import Tensor
 
-from .._io.model_notes import carried
+from ..base.model_notes import carried
 from ..errors import QuorumError
 from ..units import BOLTZMANN_EV_K
-from ._built_in import REMAINDERS
-from ._data_range import as_metadata
+from .built_in import REMAINDERS
 from .committee import (
-    _remainder_options,
     energy_outputs,
+    remainder_options,
     rows_of_elements,
     rows_of_systems,
     sum_by_system,
 )
-from .density import _needs_remainders, _remainder_output
+from .data_range import as_metadata
+from .density import needs_remainders, remainder_output
 from .density.properties import AXIS_KEY, MEMBERS_KEY
 from .metatomic import MetatomicPotential, load_file, quiet_metatomic, with_dtype
 from .potential import find_model, offsets_table
@@ -180,8 +180,8 @@ class HotElectrons(torch.nn.Module):
             mu = chemical_potential(whole, self.energies_eV, count, kT)[owner]
             members = members + sign * free_energy(dos, self.energies_eV, n_electrons, mu, kT)
         tables = {"energy": members.mean(dim=1, keepdim=True), "energy_ensemble": members}
-        if self.has_remainders and _needs_remainders(outputs):
-            result = self.committee(systems, _remainder_options("angstrom", selected_atoms), False)
+        if self.has_remainders and needs_remainders(outputs):
+            result = self.committee(systems, remainder_options("angstrom", selected_atoms), False)
             tables["quorum::remainders"] = result["quorum::remainders"].block().values
         return energy_outputs(tables, self.per_atom, systems, outputs, selected_atoms)
 
@@ -241,7 +241,7 @@ def with_hot_electrons(
     kind = "atom" if energy.per_atom else "system"
     capabilities = mta.ModelCapabilities(
         outputs={name: mta.ModelOutput(unit="eV", sample_kind=kind) for name in names}
-        | _remainder_output(module.has_remainders),
+        | remainder_output(module.has_remainders),
         atomic_types=[atomic_numbers[symbol] for symbol in species],
         interaction_range=float("inf"),
         length_unit="angstrom",

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import numpy as np
 from ase import Atoms
 
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 from .potential import Frozen, Potential, Question, Rows

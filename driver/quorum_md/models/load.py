@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from ase import Atoms
 
-from .._io.files import sha256_of
-from .._physics.electric import DIPOLE, POLARISABILITY, names_model, shipped_names
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.electric import DIPOLE, POLARISABILITY, names_model, shipped_names
+from ..base.files import sha256_of
 from ..errors import QuorumError, warn
-from ._one_member import Member, OneMember
-from ._scaled import Calibrated, ScaledPotential
 from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file
 from .compiled import open_file
 from .member_files import as_calculator, results_of, split_ensemble
+from .one_member import Member, OneMember
 from .potential import Potential, find_model
+from .scaled import Calibrated, ScaledPotential
 
 if TYPE_CHECKING:
     from .metatomic import FileOutput
@@ -45,11 +45,11 @@ def load_potential(
     """
     potential = load_quietly(source, device, dtype, extensions)
     if potential is not source:
-        _warn_if_single(potential)
+        warn_if_single(potential)
     return potential
 
 
-def _warn_if_single(potential: Potential) -> None:
+def warn_if_single(potential: Potential) -> None:
     if potential.n_members == 1:
         warn(f"{potential.name} is a single model: it has no model error; give several for one")
 
@@ -149,7 +149,7 @@ def several(source: str | Path) -> list[str]:
     return names if any(Path(name).exists() for name in names) else [text]
 
 
-def _list_files_behind(source: str, potential: Potential) -> list[str]:
+def list_files_behind(source: str, potential: Potential) -> list[str]:
     """Return the files of a pattern, or the weights of a Python file, as relative paths."""
     is_one_file = several(source) == [source]
     return [*dict.fromkeys(map(os.path.relpath, potential._files[is_one_file:]))]

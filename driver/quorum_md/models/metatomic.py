@@ -35,16 +35,16 @@ from ase import Atoms
 from ase.data import chemical_symbols
 from metatensor.torch import TensorBlock
 
-from .._io.files import sha256_of
-from .._io.model_notes import ALPHA_ERROR_KEY as ALPHA_ERROR_KEY
-from .._io.model_notes import ALPHA_KEY as ALPHA_KEY
-from .._physics.electric import SHIPPED, shipped_names
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.electric import SHIPPED, shipped_names
+from ..base.files import sha256_of
+from ..base.model_notes import ALPHA_ERROR_KEY as ALPHA_ERROR_KEY
+from ..base.model_notes import ALPHA_KEY as ALPHA_KEY
 from ..errors import QuorumError, warn
 from ..neighbours import Neighbours
-from ..structures._molecules import whole_molecules
-from ._built_in import REMAINDERS, built_in_cutoff_A, charges_of
-from ._data_range import of_file
+from ..structures.molecules import whole_molecules
+from .built_in import REMAINDERS, built_in_cutoff_A, charges_of
+from .data_range import of_file
 from .potential import DATA, WeightedBaseline, check_gpu, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
 from .systems import DTYPES, SystemBatch, SystemPotential, call_model
@@ -260,7 +260,7 @@ def _device(name: str, supported: Sequence[str], model: str) -> torch.device:
 
 # --- Other outputs --------------------------------------------------------------------------------
 
-_CHARGES_KEY = "quorum:formal_charges"  # in the metadata of a dipole: JSON with e by element
+CHARGES_KEY = "quorum:formal_charges"  # in the metadata of a dipole: JSON with e by element
 
 
 class FileOutput:
@@ -316,7 +316,7 @@ class FileOutput:
         self._requests = model.requested_neighbor_lists()
         lists = [(r.engine_cutoff("angstrom"), r.full_list) for r in self._requests]
         self._options = (Neighbours(lists), DTYPES[capabilities.dtype], torch.device(device), False)
-        charges_e: dict[str, float] = json.loads(model.metadata().extra.get(_CHARGES_KEY, "{}"))
+        charges_e: dict[str, float] = json.loads(model.metadata().extra.get(CHARGES_KEY, "{}"))
         if per_atom and charges_e and capabilities.outputs[self._name].sample_kind != "atom":
             raise QuorumError(f"{path}: knows only the dipole of a structure; leave out per_atom")
         self._formal_charges_e = {} if per_atom else charges_e

@@ -21,19 +21,19 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator
 from ase.data import chemical_symbols
 
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ._ase_calculator import QuorumCalculator as QuorumCalculator
-from ._data_range import DataRange
-from ._ewald import NEUTRAL_E, check_boundaries
-from ._prediction import Evaluation as Evaluation
-from ._prediction import Prediction as Prediction
-from ._shipped import DATA as DATA
-from ._shipped import find_model as find_model
-from ._weighted_baseline import WeightedBaseline as WeightedBaseline
-from ._weighted_baseline import composition_offsets as composition_offsets
-from ._weighted_baseline import offsets_table as offsets_table
-from ._weighted_baseline import parse_offsets as parse_offsets
+from .ase_calculator import QuorumCalculator as QuorumCalculator
+from .data_range import DataRange
+from .ewald import NEUTRAL_E, check_boundaries
+from .files import DATA as DATA
+from .files import find_model as find_model
+from .prediction import Evaluation as Evaluation
+from .prediction import Prediction as Prediction
+from .weighted_baseline import WeightedBaseline as WeightedBaseline
+from .weighted_baseline import composition_offsets as composition_offsets
+from .weighted_baseline import offsets_table as offsets_table
+from .weighted_baseline import parse_offsets as parse_offsets
 
 
 def check_gpu(device: str) -> None:

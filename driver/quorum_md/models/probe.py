@@ -26,10 +26,10 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock
 from metatomic.torch import System
 
-from .._io.files import from_json, sha256_of, write_json
-from .._processes.native import cache_folder, is_first_rank, make_folder
+from ..base.files import from_json, sha256_of, write_json
+from ..base.native import cache_folder, is_first_rank, make_folder
 from ..errors import QuorumError
-from .differences import slopes
+from .checks.derivatives import slopes
 from .systems import SystemPotential, dense_rows
 
 BASELINE_OUTPUT = "energy/baseline"  # output with the energy of a baseline

@@ -14,9 +14,9 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock, TensorMap
 from metatomic.torch import NeighborListOptions, System
 
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
 from ..neighbours import NeighborList, Neighbours, periodic_box
-from ._built_in import REMAINDERS
+from .built_in import REMAINDERS
 from .frozen import Frozen, Question, Rows, near_rows, rows_of
 from .potential import Evaluation, Potential
 

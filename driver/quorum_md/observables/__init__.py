@@ -25,23 +25,23 @@ from typing import Any
 
 import numpy as np
 
-from .._io.tables import PathLike, in_order, match_steps
-from .._messages.checks import nearest
-from .._messages.reasons import Problem, full_sentences
-from .._parsing.values import convert, meant, path, unit_of
-from .._physics.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import nearest
+from ..base.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
+from ..base.reasons import Problem, full_sentences
+from ..base.tables import PathLike, in_order, match_steps
+from ..base.values import convert, meant, path, unit_of
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import Trajectory
-from . import _dipoles, _optical, _polar, _unit_cell, diffusion, order, structure
-from ._crystal import crystal_named, lattice_or_file
+from . import diffusion, dipoles, order, spectra, structure, unit_cell
 from .frames import Axis, PerFrame, Series
+from .unit_cell import crystal_named, lattice_or_file
 
 __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many", "parse"]
 
 Function = Callable[..., Any]
-ObservableRequest = str | Function | tuple[str | Function, dict[str, Any]] | _dipoles.Source
+ObservableRequest = str | Function | tuple[str | Function, dict[str, Any]] | dipoles.Source
 Resolved = tuple[str, Function, dict[str, Any]]  # name, recipe and options
 
 
@@ -81,7 +81,7 @@ def _infrared(
     """
     source = _source(first, of, DIPOLE)
     options = timestep_fs, temperature_K, resolution_cm
-    return _optical.spectrum_of(source, first, _optical.infrared, _optical.INFRARED_UNIT, *options)
+    return spectra.spectrum_of(source, first, spectra.infrared, spectra.INFRARED_UNIT, *options)
 
 
 def _raman(
@@ -101,14 +101,14 @@ def _raman(
     """
     source = _source(first, of, POLARISABILITY)
     options = timestep_fs, temperature_K, resolution_cm
-    return _optical.spectrum_of(source, first, _optical.raman, _optical.RAMAN_UNIT, *options)
+    return spectra.spectrum_of(source, first, spectra.raman, spectra.RAMAN_UNIT, *options)
 
 
 def _polarisation(
     first: Frames,
     of: str | Function,
     *,
-    crystal: _unit_cell.CrystalName | None = None,
+    crystal: unit_cell.CrystalName | None = None,
     by_size: bool = False,
 ) -> PerFrame:
     """Polarisation, the dipole of the cell over its volume, along x, y and z.
@@ -120,17 +120,17 @@ def _polarisation(
         by_size: in each frame, drop the signs of the components and sort them. In a cubic crystal
             all domains then give the same.
     """
-    return _polar.polarisation(_source(first, of, DIPOLE), first, crystal, by_size)
+    return dipoles.polarisation(_source(first, of, DIPOLE), first, crystal, by_size)
 
 
 def _in_each_frame(first: Frames, of: str | Function, user: str) -> tuple[str, PerFrame]:
     """The name and the recipe of an observable that another one is made of."""
     if isinstance(of, str) and of == CHARGES:
-        return of, _dipoles.with_charges(_dipoles.OfCharges())
+        return of, dipoles.with_charges(dipoles.OfCharges())
     recipes = () if user in (DIPOLE, POLARISABILITY) else RECIPES  # alpha is an angle there
     if isinstance(of, str) and ":" not in of and of.partition(",")[0] not in recipes:
         raise QuorumError(f"{user}: got {of!r}, expected {known_sources(user)}")
-    name, build, options = _resolve(of)
+    name, build, options = resolve(of)
     if build in MOVING:
         raise QuorumError(f"{user}: {name} needs the whole run; expected a value for each frame")
     return name, build(first, **options)
@@ -142,7 +142,7 @@ def _source(
     """Recipe for a dipole in e Å, or for a polarisability in Å³; `of` may be that already."""
     if not isinstance(of, PerFrame):
         name, observable = _in_each_frame(first, of, quantity)
-        of = _dipoles.checked(observable, name, quantity, first)
+        of = dipoles.checked(observable, name, quantity, first)
     if crystal is None:
         return of
     check_periodic(first, quantity)
@@ -150,7 +150,7 @@ def _source(
         crystal = lattice_or_file(crystal)
     except QuorumError as error:
         raise QuorumError(f"{quantity}: crystal: {error}") from None
-    return _polar.from_sites(of, crystal_named(crystal), quantity)
+    return dipoles.from_sites(of, crystal_named(crystal), quantity)
 
 
 # A recipe maps (first frames, options) to a `PerFrame`, or (`Whole` trajectory, options) to a
@@ -158,15 +158,15 @@ def _source(
 RECIPES: dict[str, Function] = {
     "rdf": structure.rdf,
     "coordination": structure.coordination,
-    "molecular_fraction": structure._molecular_fraction,
+    "molecular_fraction": structure.molecular_fraction,
     "short_range_order": order.short_range_order,
     "composition": structure.composition,
     "volume": structure.volume,
     "density": structure.density,
     "lattice_parameter": structure.lattice_parameter,
     "cell": structure.cell,
-    "unit_cell": _unit_cell.unit_cell,
-    **{name: _unit_cell.parameter(name) for name in _unit_cell.UNITS},
+    "unit_cell": unit_cell.unit_cell,
+    **{name: unit_cell.parameter(name) for name in unit_cell.UNITS},
     "steinhardt": order.steinhardt,
     "msd": diffusion.msd,
     "diffusion": diffusion.diffusion,
@@ -176,13 +176,13 @@ RECIPES: dict[str, Function] = {
     "raman": _raman,
     "polarisation": _polarisation,
 }
-_UNITS = {  # of the recipes, for the manual; the others are pure numbers
-    **_unit_cell.UNITS,
+UNITS = {  # of the recipes, for the manual; the others are pure numbers
+    **unit_cell.UNITS,
     **dict.fromkeys(("cell", "unit_cell"), "Å, degrees"),
     **{"volume": "Å³", "density": "g/cm³", "lattice_parameter": "Å", "msd": "Å²"},
     **{"diffusion": "Å²/ps", "vibrations": "1/THz", "spectrum": "(its unit/ps)²/THz"},
-    **{"infrared": _optical.INFRARED_UNIT, "raman": _optical.RAMAN_UNIT},
-    "polarisation": _polar.UNIT,
+    **{"infrared": spectra.INFRARED_UNIT, "raman": spectra.RAMAN_UNIT},
+    "polarisation": dipoles.UNIT,
 }
 # the quantities that recipes are made of
 _QUANTITIES: dict[Function, str] = {
@@ -192,7 +192,7 @@ _QUANTITIES: dict[Function, str] = {
 }
 _WHOLE = (diffusion.msd, diffusion.diffusion, diffusion.vibrations)  # need the whole trajectory
 MOVING = (*_WHOLE, _spectrum, _infrared, _raman)  # need real dynamics, not that of beads
-_OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", *_unit_cell.UNITS)
+_OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", *unit_cell.UNITS)
 
 
 def parse(text: str) -> tuple[str, dict[str, Any]]:
@@ -240,7 +240,7 @@ def _literal(text: str, typed: bool) -> Any:
     return {"true": True, "false": False}.get(text.lower(), text)
 
 
-def _options_of(name: str) -> dict[str, inspect.Parameter]:
+def list_options(name: str) -> dict[str, inspect.Parameter]:
     """Options of a recipe; empty for a user's function."""
     recipe = RECIPES.get(name)
     return dict([*inspect.signature(recipe).parameters.items()][1:]) if recipe else {}
@@ -248,7 +248,7 @@ def _options_of(name: str) -> dict[str, inspect.Parameter]:
 
 def _main_option(name: str) -> str | None:
     """Option whose name may be left out."""
-    return next(iter(_options_of(name)), None)
+    return next(iter(list_options(name)), None)
 
 
 def _option_of(name: str, written: str, value: Any) -> str | None:
@@ -256,7 +256,7 @@ def _option_of(name: str, written: str, value: Any) -> str | None:
 
     The unit may be left out of the name if the value has one, or if it is Å.
     """
-    options = _options_of(name)
+    options = list_options(name)
     if known := meant(written, options):
         return known
     for option in options:
@@ -300,7 +300,7 @@ def compute_many(
     if isinstance(trajectory, str | os.PathLike | Trajectory):
         trajectory = [trajectory]
     beads = [x if isinstance(x, Trajectory) else Trajectory(x) for x in trajectory]
-    resolved = [_resolve(request) for request in requests]
+    resolved = [resolve(request) for request in requests]
     dynamic = [name for name, build, _ in resolved if build in MOVING]
     if dynamic and len(beads) > 1:
         raise QuorumError(f"{dynamic[0]}: needs the trajectory of the centroid (x_centroid)")
@@ -331,7 +331,7 @@ def _one_pass(
             of = options["of"]
             key = of if isinstance(of, str) else id(of), quantity
             if key not in sources:
-                sources[key] = _dipoles.shared(_source(first, of, quantity))
+                sources[key] = dipoles.shared(_source(first, of, quantity))
             options = options | {"of": sources[key]}
         if build not in _WHOLE:
             per_frame[k] = build(first, **options)
@@ -357,7 +357,7 @@ def _one_pass(
     if len(rows) < len(steps):
         left_out = f"{len(steps) - len(rows)} frames of a branch that a restart replaced"
         notes += (f"{trajectory.path}: {left_out} were left out",)
-    in_motion = diffusion._frames_of_dynamics(steps, dynamics)
+    in_motion = diffusion.frames_of_dynamics(steps, dynamics)
     results = []
     for k, (name, build, options) in enumerate(resolved):
         used = in_motion if build in MOVING else rows
@@ -385,8 +385,8 @@ def _one_pass(
     return results
 
 
-def _resolve(request: ObservableRequest) -> Resolved:
-    if isinstance(request, _dipoles.Source):
+def resolve(request: ObservableRequest) -> Resolved:
+    if isinstance(request, dipoles.Source):
         return request.quantity, _source, request._asdict()
     target, options = request if isinstance(request, tuple) else (request, {})
     if not isinstance(target, str):
@@ -400,7 +400,7 @@ def _resolve(request: ObservableRequest) -> Resolved:
 def _converted(name: str, options: dict[str, Any]) -> dict[str, Any]:
     """Options of a recipe under their proper names, converted to its types. Raises `QuorumError`
     for an unknown or missing option, and for a value of another type."""
-    known = _options_of(name)
+    known = list_options(name)
     hints = typing.get_type_hints(RECIPES[name], include_extras=True)
     converted: dict[str, Any] = {}
     for written, value in options.items():
@@ -428,7 +428,7 @@ def _user(function: Function) -> Function:
 
     def build(first: Frames, **options: Any) -> PerFrame:
         if getattr(function, "_formal_charges_e", None):
-            return _dipoles.with_charges(function)
+            return dipoles.with_charges(function)
         shapes: set[tuple[int, ...]] = set()
 
         def evaluate(frames: Frames) -> Array:

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import numpy as np
 
-from .._io.tables import in_order
-from .._messages.checks import at_least, expect
-from .._messages.reasons import Kind, Reason
-from .._messages.remedies import Remedy
-from .._parsing.values import meant
-from ..arrays import Array, Integers
 from ..averages.timeseries import variance_of_sum
+from ..base.arrays import Array, Integers
+from ..base.checks import at_least, expect
+from ..base.reasons import Kind, Reason
+from ..base.remedies import Remedy
+from ..base.tables import in_order
+from ..base.values import meant
 from ..errors import QuorumError
 from ..neighbours import complete_cells
 from ..structures.frames import Frames, join
@@ -55,7 +55,7 @@ class Whole:
     @cached_property
     def _keep(self) -> Integers:
         steps = np.concatenate([piece.steps for piece in self._pieces])
-        return _frames_of_dynamics(steps, self._dynamics)
+        return frames_of_dynamics(steps, self._dynamics)
 
     @cached_property
     def frames(self) -> Frames:
@@ -73,7 +73,7 @@ class Whole:
             yield atoms, frames.of_atoms(atoms, positions)
 
 
-def _frames_of_dynamics(steps: Integers, dynamics: range | None) -> Integers:
+def frames_of_dynamics(steps: Integers, dynamics: range | None) -> Integers:
     """Frames in the order of their steps; with `dynamics`, the regular ones among these steps.
 
     LAMMPS also writes a frame at the end of a minimisation, between two regular ones.
@@ -95,7 +95,7 @@ def _frames_of_dynamics(steps: Integers, dynamics: range | None) -> Integers:
 # fluctuating cell: von Bülow, Bullerjahn & Hummer, J. Chem. Phys. 153, 021101 (2020),
 # doi:10.1063/5.0008316.
 
-_LARGEST_JUMP = 1 / 3  # fraction of the cell per frame beyond which unwrapping may be wrong
+LARGEST_JUMP = 1 / 3  # fraction of the cell per frame beyond which unwrapping may be wrong
 _SWAPS = b"# atom swaps counted from the start of the chain"  # header written by `quorum i-pi`
 _OUTPUT = re.compile(rb"""<output[^>]*\bprefix\s*=\s*["']\s*([^"']*?)\s*["']""")
 
@@ -114,7 +114,7 @@ def unwrapped(frames: Frames) -> Array:
     jumps = (home[1:] - home[:-1]) @ inverse[1:]
     jumps -= np.where(frames.pbc, np.rint(jumps), 0.0)
     longest = np.abs(jumps * frames.pbc).max(axis=(1, 2))
-    if longest.max(initial=0.0) > _LARGEST_JUMP:
+    if longest.max(initial=0.0) > LARGEST_JUMP:
         row = int(longest.argmax())
         raise QuorumError(
             f"displacement: an atom moves by {longest[row]:.2f} of the cell after step "
@@ -160,7 +160,7 @@ class Followed:
         self.dimension = max(1, int(moves.sum()))  # axes along which atoms move
         if frames.group:
             self.notes = ("only a group of the atoms: a drift of the system counts as motion",)
-        if largest > _LARGEST_JUMP:
+        if largest > LARGEST_JUMP:
             self.notes += (
                 f"an atom moves by {largest:.2f} of the cell from one frame to the next: if the "
                 "run exchanges atoms (atomswap of i-PI), that counts as motion here",
@@ -257,7 +257,7 @@ def msd(
     stride = stride_of(steps)
     unit, factor = "steps", float(stride)
     if timestep_fs is not None:
-        _check_positive("timestep_fs", timestep_fs)
+        check_positive("timestep_fs", timestep_fs)
         unit, factor = "ps", factor * timestep_fs / _PS_FS
     is_default = max_lag is None and isinstance(lags, int)
     if isinstance(lags, int):
@@ -297,7 +297,7 @@ def diffusion(
         window_ps: smallest and largest τ. If left out, the first window in which the slopes of the
             two halves agree within their error: it ends after a hundredth to a fifth of the run.
     """
-    _check_positive("timestep_fs", timestep_fs)
+    check_positive("timestep_fs", timestep_fs)
     steps = whole.frames.steps
     unit_ps = stride_of(steps) * timestep_fs / _PS_FS
     end = int(_WINDOW_END * len(steps))
@@ -352,7 +352,7 @@ def diffusion(
     return replace(series, mass_Da=float(followed.masses_Da.mean()))
 
 
-def _check_positive(name: str, value: float) -> None:
+def check_positive(name: str, value: float) -> None:
     expect(0 < value < np.inf, name, value, f"a positive number of {name.rpartition('_')[2]}")
 
 
@@ -378,7 +378,7 @@ def stride_of(steps: Integers) -> int:
 # A run is cut into segments. Each has a power spectrum, which belongs to its first frame. The
 # factor (x/sin x)² with x = πνΔt corrects for derivatives that are differences between frames.
 
-_WAVENUMBER_THZ = 0.0299792458  # 1 cm⁻¹ in THz
+WAVENUMBER_THZ = 0.0299792458  # 1 cm⁻¹ in THz
 _SEGMENTS = 40  # number of segments if no resolution is given
 _FEWEST_FRAMES = 16  # shortest segment
 _FASTEST = 0.9  # start of the end of the spectrum, as a fraction of the Nyquist frequency
@@ -387,12 +387,12 @@ _MOST_AT_END = 0.02  # fraction of the power that may lie there
 
 class _Segments:
     def __init__(self, steps: Integers, timestep_fs: float, resolution_THz: float | None) -> None:
-        _check_positive("timestep_fs", timestep_fs)
+        check_positive("timestep_fs", timestep_fs)
         self.step_ps = stride_of(steps) * timestep_fs / _PS_FS
         n_rates = len(steps) - 1
         self.length = n_rates // _SEGMENTS  # in frames
         if resolution_THz is not None:
-            _check_positive("resolution_THz", resolution_THz)
+            check_positive("resolution_THz", resolution_THz)
             # longer segments than the run are refused below
             self.length = int(np.ceil(min(n_rates + 1, 1 / (resolution_THz * self.step_ps))))
         if self.length < _FEWEST_FRAMES or n_rates < 2 * self.length:
@@ -411,7 +411,7 @@ class _Segments:
                 "write frames more often, or run longer"
             )
         ends_THz = (1 / (n * self.step_ps) for n in (n_rates // 2 - 0.5, _FEWEST_FRAMES - 0.5))
-        allowed = " to ".join(f"{x:.4g} THz ({x / _WAVENUMBER_THZ:.4g} 1/cm)" for x in ends_THz)
+        allowed = " to ".join(f"{x:.4g} THz ({x / WAVENUMBER_THZ:.4g} 1/cm)" for x in ends_THz)
         if is_stated and self.length < _FEWEST_FRAMES:
             found = f"segments of {self.length} frames are too short; write frames more often"
         elif is_stated:

@@ -8,18 +8,26 @@ from typing import Annotated, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from .._messages.checks import expect
-from .._messages.reasons import Kind, Reason
-from .._parsing.values import FilePath, either
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.checks import expect
+from ..base.reasons import Kind, Reason
+from ..base.values import FilePath, either
 from ..errors import QuorumError, warn
 from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
-from ._crystal import UnitCells, crystal_named
-from ._spacing import has_vacuum, measure_distances_A
-from .frames import Axis, Bonds, PerFrame, Series, nearest_neighbours, neighbours_within
+from .frames import (
+    Axis,
+    Bonds,
+    PerFrame,
+    Series,
+    has_vacuum,
+    measure_distances_A,
+    nearest_neighbours,
+    neighbours_within,
+)
 from .structure import check_cutoff, pair_counts, pairs_of
+from .unit_cell import UnitCells, crystal_named
 
 # --- Short-range order ----------------------------------------------------------------------------
 # α_ij = (P_ij − c_j)/(δ_ij − c_j) for each shell, P_ij the fraction of species j among the
@@ -72,7 +80,7 @@ def short_range_order(
         check_periodic(first, "short-range order")
     if len(first.elements) < 2:
         raise QuorumError(f"short-range order: has only {first.elements[0]}, expected two elements")
-    assignment = None if sites is None else _Sites(first, sites)
+    assignment = None if sites is None else Sites(first, sites)
     ideal = first.part(slice(0, 1)) if assignment is None else assignment.frames
     windows = _windows(shells, lattice, windows_A)
     is_open = has_vacuum(ideal)
@@ -206,7 +214,7 @@ def _windows(
     return np.stack([lows[:shells], cuts[:shells]], axis=1)
 
 
-class _Sites:
+class Sites:
     """Assigns atoms to the sites of an ideal structure: of the "first" frame, or from a file."""
 
     def __init__(self, first: Frames, source: str) -> None:

@@ -9,23 +9,26 @@ from typing import Annotated
 
 import numpy as np
 
-from .._messages.checks import expect, one_of
-from .._parsing.values import either, meant
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.checks import expect, one_of
+from ..base.values import either, meant
 from ..errors import QuorumError
 from ..neighbours import complete_cells, perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..units import DALTON_A3_G_CM3
-from ._crystal import CUBIC, UnitCells, crystal_named, lattice_or_file
-from ._unit_cell import (
+from .frames import Axis, PerFrame, listed, pairs_within
+from .unit_cell import (
+    CUBIC,
     UNITS,
     CrystalName,
+    UnitCells,
+    crystal_named,
+    lattice_or_file,
     lengths_and_angles,
     not_this_crystal,
     parameter_axis,
     repeats_of,
 )
-from .frames import Axis, PerFrame, _listed, pairs_within
 
 # --- Cell -----------------------------------------------------------------------------------------
 
@@ -193,7 +196,7 @@ def pair_counts(
     n, n_bins = len(frames.elements), len(edges_A) - 1
     scale = np.ones(len(frames)) if scale is None else scale
     base = frames if ideal is None else ideal
-    lists = _listed(base.positions, base.cells, base.pbc, float(edges_A[-1] * scale.max()), "Pd")
+    lists = listed(base.positions, base.cells, base.pbc, float(edges_A[-1] * scale.max()), "Pd")
     by_frame = lists if ideal is None else repeat(next(lists), len(frames))
     for species, factor, (pairs, distances_A) in zip(frames.species, scale, by_frame, strict=True):
         codes = species.astype(np.intp) * (n_bins + 2)
@@ -246,7 +249,7 @@ def _alike(frames: Frames) -> Frames:
     return replace(frames, elements=("all",), species=codes)
 
 
-def _choose_rdf_cutoff_A(first: Frames) -> float:
+def choose_rdf_cutoff_A(first: Frames) -> float:
     """Return the default range of g(r) for a trajectory with this first frame."""
     return min(_LARGEST_DEFAULT_A, float(perpendicular_widths(first.cells[:1]).min()) / 2)
 
@@ -269,7 +272,7 @@ def rdf(
     """
     check_periodic(first, "rdf")
     if cutoff_A is None:
-        cutoff_A = _choose_rdf_cutoff_A(first)
+        cutoff_A = choose_rdf_cutoff_A(first)
     check_cutoff(first, "cutoff_A", cutoff_A)
     good = isinstance(bins, int) and 0 < bins <= _MOST_BINS
     expect(good, "bins", bins, f"a whole number from 1 to {_MOST_BINS}")
@@ -321,7 +324,7 @@ def coordination(first: Frames, pair: Pair | None = None, *, cutoff_A: float) ->
     return PerFrame(evaluate, "1", axes, (f"neighbours within {cutoff_A:g} Å",))
 
 
-def _molecular_fraction(first: Frames, pair: Pair | None = None, *, cutoff_A: float) -> PerFrame:
+def molecular_fraction(first: Frames, pair: Pair | None = None, *, cutoff_A: float) -> PerFrame:
     """Fraction of the atoms that are in diatomic molecules: (F,).
 
     Two atoms are a molecule if each is the only neighbour of the other.

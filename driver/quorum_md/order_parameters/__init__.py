@@ -22,13 +22,13 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
 from ase.stress import full_3x3_to_voigt_6_stress
 
-from .._processes import plumed as _plumed
-from .._processes.native import open_order_library
-from ..arrays import Array
+from ..base import plumed as _plumed
+from ..base.arrays import Array
+from ..base.native import open_order_library
 from ..errors import QuorumError, warn
 from ..units import PLUMED_EV_KJ_MOL
-from ._actions import only_writes
-from ._scratch import Scratch
+from .actions import only_writes
+from .scratch import Scratch
 
 __all__ = [
     "BACKENDS", "BiasCalculator", "PlumedInput", "PlumedResult", "find_kernel", "open_variables",
@@ -102,7 +102,7 @@ class PlumedInput:
     backend = "native"
 
     def __init__(self, path: str | Path):
-        self._library, self._lock = _library(), threading.Lock()
+        self._library, self._lock = library(), threading.Lock()
         self._handle, parsed = _parse(path, statements_only=False)
         weakref.finalize(self, self._library.quorum_order_close, self._handle).atexit = False
         self.file: str = parsed["file"]
@@ -170,18 +170,18 @@ class PlumedInput:
 def _parse(path: str | Path, *, statements_only: bool) -> tuple[int, dict[str, Any]]:
     """Return the handle of an input, which the caller must close, and what the library found."""
     reply = ctypes.c_char_p()
-    handle = _library().quorum_order_open(os.fsencode(path), statements_only, ctypes.byref(reply))
+    handle = library().quorum_order_open(os.fsencode(path), statements_only, ctypes.byref(reply))
     parsed = json.loads(os.fsdecode(reply.value or b""))
     if "error" in parsed:
-        _library().quorum_order_close(handle)
+        library().quorum_order_close(handle)
         raise QuorumError(parsed["error"])
     return handle, parsed
 
 
-def _read_statements(path: str | Path) -> list[Statement]:
+def read_statements(path: str | Path) -> list[Statement]:
     """Split an input into its statements, without checking their actions."""
     handle, parsed = _parse(path, statements_only=True)
-    _library().quorum_order_close(handle)
+    library().quorum_order_close(handle)
     return [Statement(*fields) for fields in parsed["statements"]]
 
 
@@ -198,7 +198,7 @@ def _list_lacking(kernel: str, actions: tuple[str, ...]) -> list[str]:
 
 
 @cache
-def _library() -> ctypes.CDLL:
+def library() -> ctypes.CDLL:
     try:
         library = open_order_library()
     except OSError as error:

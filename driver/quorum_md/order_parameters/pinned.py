@@ -22,13 +22,12 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._io.files import write_atomically
-from .._messages.checks import nearest
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import nearest
+from ..base.files import write_atomically
 from ..errors import QuorumError
-from . import Statement, Variables, _read_statements, open_variables
-from . import _selection as selection
-from ._actions import is_bias
+from . import Statement, Variables, open_variables, read_statements, selection
+from .actions import is_bias
 
 RESTRAINT = "quorum_pin"  # label of the bias in the input that an engine gets
 _OUTPUT = ("PRINT", "FLUSH", "RESTART")  # actions that change no value
@@ -156,7 +155,7 @@ class PlumedVariable:
 
     @cached_property
     def _statements(self) -> list[Statement]:
-        return _read_statements(self.path)
+        return read_statements(self.path)
 
     @cached_property
     def _walls(self) -> list[selection.Wall]:
@@ -200,7 +199,7 @@ class PlumedVariable:
         """SHA-256, 16 digits, of the statements and of the files that they name."""
         folder, text = self._folder, self.value
         contents = {}
-        for entry in _read_statements(self.path):
+        for entry in read_statements(self.path):
             if entry.action in _OUTPUT:
                 continue
             text += f"\n{entry.label}: {entry.action} {' '.join(entry.words)}"
@@ -273,7 +272,7 @@ def named(path: str | Path, value: str = "", backend: str = "") -> PlumedVariabl
     Raises `QuorumError` if the value is unknown or ambiguous, or if the input has a bias other than
     walls and a RESTRAINT of this value.
     """
-    statements = _read_statements(path)
+    statements = read_statements(path)
     restraints = [line for line in statements if line.action == "RESTRAINT"]
     restrained = {name for line in restraints for name in selection.list_arguments(line)}
     try:

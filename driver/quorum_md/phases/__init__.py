@@ -6,7 +6,7 @@ print(analyse("phases.toml").transitions[0])
 """
 
 from ..diagram import MeltingRange, TieLine, Transition, TriplePoint
-from ._diagram import Diagram, analyse
-from ._execution.workflow import run
+from .execution.workflow import run
+from .stored_diagram import Diagram, analyse
 
 __all__ = ["Diagram", "MeltingRange", "TieLine", "Transition", "TriplePoint", "analyse", "run"]

@@ -13,9 +13,9 @@ from itertools import product
 import numpy as np
 from scipy.special import chdtr, chdtrc, stdtr
 
-from .._compat.pickles import Restorable
-from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
+from ..base.arrays import Array
+from ..migrations.pickles import Restorable
 from ..units import EV_A3_GPA
 from .bulk import FEWEST_FRAMES, Bulk, PinnedRun, alike, block_averages, mean_of, phases_in_box
 from .jobs import Job
@@ -185,10 +185,10 @@ _COLLAPSE = 10.0  # factor by which τ of Q may fall
 
 def least_fraction(box: PinnedRun) -> float:
     """The smallest fraction of the box that is thick enough to count as a phase."""
-    return _find_least_fraction(box.solid, box.run["lz_A"].mean())
+    return find_least_fraction(box.solid, box.run["lz_A"].mean())
 
 
-def _find_least_fraction(solid: Bulk, length_A: float) -> float:
+def find_least_fraction(solid: Bulk, length_A: float) -> float:
     layer_A = solid.volume_A3.value ** (1 / 3)
     return float(np.clip(_LAYERS * layer_A / length_A, _NARROWEST, _WIDEST))
 
@@ -317,10 +317,10 @@ def check_variance(box: PinnedRun) -> Refusal | None:
 def check_window(box: PinnedRun) -> Refusal | None:
     """Refuse a Q outside the window in which both phases are thick and G(Q) is linear."""
     width = float(box.run["q"].std()) / abs(box.delta_q)
-    return _check_fraction(box.solid_fraction, width, least_fraction(box))
+    return check_fraction(box.solid_fraction, width, least_fraction(box))
 
 
-def _check_fraction(mean: float, width: float, least: float) -> Refusal | None:
+def check_fraction(mean: float, width: float, least: float) -> Refusal | None:
     if least <= mean - _WIDTHS * width and mean + _WIDTHS * width <= 1 - least:
         return None
     sentence = (

@@ -16,15 +16,15 @@ from ase import Atoms
 from ase.build import make_supercell
 from scipy.spatial.transform import Rotation
 
-from .._io.files import _fingerprint, read_json
-from .._material.box import FilledBox, Frame, include_script, no_volume, trial_log
-from .._material.cells import check_melt, correct_former_formula, named_cell, on_grid
-from .._material.symmetry import freedom_of
-from .._messages.limits import BOX_ATOMS
-from .._messages.reasons import problem_in
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.checks import BOX_ATOMS
+from ..base.files import fingerprint, read_json
+from ..base.reasons import problem_in
 from ..errors import QuorumError
-from .input import Crystal, PinFile, _force_field, _unit_of
+from ..lammps.box import FilledBox, Frame, include_script, no_volume, trial_log
+from ..lammps.cells import check_melt, correct_former_formula, named_cell, on_grid
+from ..structures.symmetry import freedom_of
+from .input import Crystal, PinFile, read_force_field, unit_of
 from .jobs import JOB
 
 
@@ -138,33 +138,33 @@ def identity_of(file: PinFile, atoms: Atoms) -> str:
     formula = correct_former_formula(crystal.structure, crystal.formula) or crystal.formula
     name = crystal.file or f"{crystal.structure} {formula}"
     places = on_grid(atoms.get_scaled_positions(wrap=False), 1e6)
-    digest = _fingerprint(f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places}", 12)
+    digest = fingerprint(f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places}", 12)
     return f"{name}, interface ({crystal.interface}), {digest}"
 
 
-def _with_found_lattice(file: PinFile, box: Box) -> Box:
+def with_found_lattice(file: PinFile, box: Box) -> Box:
     """A box whose lengths are a guess, scaled to those that its potential gives a warm crystal."""
     if not file.settings.potential._uses_lammps:
         raise file.error("crystal", "lattice_A: this key is missing; i-PI needs a guess of it")
     atoms, pressure_GPa = box.atoms, file.settings.state.pressure_GPa
-    with _open_box(file, _frame_of(file, atoms)) as filled:
+    with open_box(file, frame_of(file, atoms)) as filled:
         if not filled.relax_volume(pressure_GPa, is_guess=True):
             raise file.error("crystal", no_volume(atoms, pressure_GPa))
         factor = _EXPANSION * filled.cell_A[0, 0] / atoms.cell[0, 0]
     return replace(box, atoms=scaled(box, factor * atoms.cell.lengths()), cell=factor * box.cell)
 
 
-def _frame_of(file: PinFile, atoms: Atoms) -> Frame:
+def frame_of(file: PinFile, atoms: Atoms) -> Frame:
     types = np.array([file.settings.potential.elements.index(x) + 1 for x in atoms.symbols])
     return Frame(atoms.cell.array, atoms.get_scaled_positions(), types)
 
 
 @contextmanager
-def _open_box(file: PinFile, frame: Frame) -> Iterator[FilledBox]:
+def open_box(file: PinFile, frame: Frame) -> Iterator[FilledBox]:
     """Open a box with the potential of pin.toml, on this rank alone."""
     from mpi4py import MPI
 
-    potential = _force_field(file)
+    potential = read_force_field(file)
     with chdir(file.root), trial_log(file) as log:
         commands = include_script(potential, log)
         with FilledBox(MPI.COMM_SELF, potential, "the crystal", log, frame, commands) as box:
@@ -186,14 +186,14 @@ def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -
 
 def _unit(file: PinFile) -> tuple[Atoms, Array]:
     """The smallest cell, and the vectors to which Miller indices refer."""
-    crystal, unit = file.settings.crystal, _unit_of(file)
+    crystal, unit = file.settings.crystal, unit_of(file)
     if crystal.file:
         return unit, unit.cell.array
     lattice = crystal.structure, crystal.formula, crystal.lattice_A, crystal.c_A
     return unit, named_cell(*lattice, ["cubic"]).cell.array
 
 
-def _check_interface(cell: Atoms, interface: str) -> None:
+def check_interface(cell: Atoms, interface: str) -> None:
     """Raise `QuorumError` unless a cell has an orthorhombic box with this plane across z."""
     _oriented(Crystal(file="-", interface=interface), cell, cell.cell.array)
 

@@ -19,25 +19,25 @@ from ase import Atoms
 from ase.io import read, write
 
 from .. import units
-from .._io.files import CONTINUE, reading, write_atomically
-from .._material.collapse import AGAINST_HOLES, GUARD_STEPS, CollapseError, CollapseGuard
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.files import CONTINUE, reading, write_atomically
 from ..errors import QuorumError
 from ..lammps import scripts
-from ..lammps._forces import read_forces, write_forces
+from ..lammps.collapse import AGAINST_HOLES, GUARD_STEPS, CollapseError, CollapseGuard
 from ..lammps.replica import TYPE, F, Replica, SystemFacts, X
+from ..lammps.restart_forces import read_forces, write_forces
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
-from ..runs._departures import Departure, of_looks
-from ._probe import find_members
-from .input import PinFile, _force_field
-from .jobs import _LOG, Stage
+from ..runs.departures import Departure, of_looks
+from .input import PinFile, read_force_field
+from .jobs import LOG, Stage
+from .probe import find_members
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
 
 _BIAS = "quorum_pin"
 
 
-class _LammpsInstance:
+class LammpsInstance:
     """LAMMPS with the potential of a job. `columns` are the words of thermo_style to measure."""
 
     def __init__(
@@ -50,9 +50,9 @@ class _LammpsInstance:
         self.potential = file.settings.potential
         self._replica = Replica(
             comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
-            log=folder / _LOG, pressure_GPa=file.settings.state.pressure_GPa,
+            log=folder / LOG, pressure_GPa=file.settings.state.pressure_GPa,
         )  # fmt: skip
-        self._force_field = _force_field(file)
+        self._force_field = read_force_field(file)
         self._replica.before = tuple(self._force_field.early)
         self._replica._pair_commands = [line.words for line in self._force_field.lines]
         self._replica._members = comm.bcast(find_members(file) if comm.rank == 0 else None)
@@ -101,7 +101,7 @@ class _LammpsInstance:
         return str(self.folder / name)
 
 
-class LammpsEngine(_LammpsInstance):
+class LammpsEngine(LammpsInstance):
     """One configuration that LAMMPS moves, on the ranks of a communicator."""
 
     suffix = ".restart"  # of the files that hold a configuration
@@ -226,7 +226,7 @@ class LammpsEngine(_LammpsInstance):
 
 def check_script(file: PinFile) -> None:
     """Raise `QuorumError` if the potential's script lacks a command or has a reserved one."""
-    _force_field(file)
+    read_force_field(file)
 
 
 # --- i-PI -----------------------------------------------------------------------------------------
@@ -286,7 +286,7 @@ class IpiEngine:
 
     def _connect(self, stage: Stage) -> None:
         """Join a new simulation before its first step, to watch for extrapolation."""
-        from ..ipi._lookout import Lookout
+        from ..ipi.lookout import Lookout
 
         self._driver = self._simulation.fflist["model"].driver.model
         self._driver._are_members_due = self._driver.driven_by == "mean"

@@ -10,24 +10,23 @@ from typing import Annotated, Literal
 
 from ase import Atoms
 
-from .._io.files import read_json
-from .._material import cells
-from .._material import potential as shared
-from .._material.composition import is_in_percent, read_atomic_fractions
-from .._material.isotopes import with_isotopes
-from .._messages import limits
-from .._messages.checks import at_least, duration_s, expect, one_of
-from .._messages.limits import at_most
-from .._messages.reasons import Problem, problem_in
-from .._messages.remedies import Remedy, worded
-from .._parsing.elements import ISOTOPES_DA, _counts_of, formula
-from .._parsing.spellings import Layout, Spellings, Tables
-from .._parsing.toml_input import InputFile, read_file
-from .._parsing.values import Element, FilePath, either
+from ..base import checks
+from ..base.checks import at_least, at_most, duration_s, expect, one_of
+from ..base.elements import ISOTOPES_DA, counts_of, formula
+from ..base.files import read_json
+from ..base.reasons import Problem, problem_in
+from ..base.remedies import Remedy, worded
+from ..base.run_file import InputFile, read_file
+from ..base.spellings import Layout, Spellings, Tables
+from ..base.values import Element, FilePath, either
 from ..errors import QuorumError, warn
+from ..lammps import cells
+from ..lammps import potential as shared
+from ..lammps.potential import with_isotopes
 from ..models.potential import find_model
 from ..order_parameters import BACKENDS
-from ..structures._sublattices import find_sublattices
+from ..structures.composition import is_in_percent, read_atomic_fractions
+from ..structures.sublattices import find_sublattices
 from ..units import LAMMPS_UNITS
 
 COMPOUNDS = cells.COMPOUNDS
@@ -107,8 +106,8 @@ class BoxTable:
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms)
         expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
-        at_most("atoms", self.atoms, limits.BOX_ATOMS)
-        at_most("aspect", self.aspect, limits.ASPECT)
+        at_most("atoms", self.atoms, checks.BOX_ATOMS)
+        at_most("aspect", self.aspect, checks.ASPECT)
         good = not self.repeats or (len(self.repeats) == 3 and min(self.repeats) >= 1)
         expect(good, "repeats", self.repeats, "three whole numbers")
 
@@ -372,13 +371,13 @@ def read_pin(path: str) -> PinFile:
     file = read_file(path, PinInput)
     table, crystal = file.settings.potential, file.settings.crystal
     if crystal.file and crystal.formula and not crystal.composition:
-        own = _unit_of(file).get_chemical_formula(empirical=True)
-        if _counts_of(crystal.formula) != _counts_of(own):
+        own = unit_of(file).get_chemical_formula(empirical=True)
+        if counts_of(crystal.formula) != counts_of(own):
             warn(
                 f"{path}: formula: is not used, as {crystal.file} gives the crystal {own}; remove "
                 "it, or give a random alloy as composition"
             )
-    present = table.elements or crystal.composition or dict.fromkeys(_unit_of(file).symbols)
+    present = table.elements or crystal.composition or dict.fromkeys(unit_of(file).symbols)
     names = ["H" if x in ISOTOPES_DA and "H" not in present else x for x in present]
     known = with_isotopes(file, table._shared(), names, ())
     if crystal.file and not _is_begun_without_masses(file):
@@ -399,7 +398,7 @@ def _is_begun_without_masses(file: PinFile) -> bool:
     return False
 
 
-def _unit_of(file: PinFile) -> Atoms:
+def unit_of(file: PinFile) -> Atoms:
     """The cell of the crystal's file, or the primitive one of its lattice; raises `QuorumError`."""
     crystal = file.settings.crystal
     if crystal.file:
@@ -425,7 +424,7 @@ def _cell_of_file(file: PinFile) -> Atoms:
     return cell
 
 
-def _force_field(file: PinFile) -> shared.ForceField:
+def read_force_field(file: PinFile) -> shared.ForceField:
     """The potential as commands of LAMMPS, with its time step; raises `QuorumError`."""
     table = file.settings.potential
     if table._uses_lammps or table.driven_by != "mean":
@@ -437,7 +436,7 @@ def _force_field(file: PinFile) -> shared.ForceField:
     )
 
 
-def _warn_of_unused_keys(file: PinFile) -> None:
+def warn_of_unused_keys(file: PinFile) -> None:
     """Warn of each key of pin.toml that another one leaves without effect."""
     settings, potential, warn_if_given = file.settings, file.settings.potential, file._warn_if_given
     if not potential._uses_lammps:

@@ -18,21 +18,21 @@ from typing import Any
 
 import numpy as np
 
-from .._compat.pickles import Restorable
-from .._io import files
-from .._io.formats import Format
-from .._material.cells import FORMER_ANTIFLUORITE, correct_former_formula
-from .._messages.reasons import Reason
-from .._parsing.toml_input import from_table
-from ..arrays import Array
+from ..base import files
+from ..base.arrays import Array
+from ..base.files import Format
+from ..base.reasons import Reason
+from ..base.run_file import from_table
 from ..errors import QuorumError
-from ..runs._departures import Departure, Outside, of_looks
+from ..lammps.cells import FORMER_ANTIFLUORITE, correct_former_formula
+from ..migrations.pickles import Restorable
+from ..runs.departures import Departure, Outside, of_looks
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x
 
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
-_LOG = "log.lammps"
+LOG = "log.lammps"
 # A checkpoint without a number lacks "outside_data". Only a job with walls has version 2.
 _FORMAT = Format("quorum-md pin", 2)
 # columns that an engine reports, before the member energies; pressures are as the barostat sees
@@ -44,7 +44,7 @@ COLUMNS = ("time_fs", *ROW)
 _OF_WALL = "wall_"  # start of the name of a wall's column
 
 
-def _name_wall_columns(n_walls: int) -> list[str]:
+def name_wall_columns(n_walls: int) -> list[str]:
     """Return the columns between `COLUMNS` and the members: x, dW/dx and W of each wall W(x)."""
     ends = "argument", "slope_eV", "eV"
     return [f"{_OF_WALL}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
@@ -229,7 +229,7 @@ def read_job(folder: str | Path) -> Job:
     """Read one job folder; raises `QuorumError` if its files are missing or damaged."""
     place, cure = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
     content = files.read_json(place / JOB, cure)
-    _check_former_sites(place, content)
+    check_former_sites(place, content)
     settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
     job = from_table(str(place / JOB), Job, settings)
     # a job that was copied without its checkpoint has no checksum
@@ -252,7 +252,7 @@ def read_job(folder: str | Path) -> Job:
     own = [*COLUMNS, *(name for name in names if name.startswith(_OF_WALL))]
     columns = {name: numbers[:, names.index(name)] for name in own}
     members = numbers[:, [k for k, name in enumerate(names) if name not in own]]
-    departures = tuple(_departures_in(place, saved))
+    departures = tuple(departures_in(place, saved))
     job = replace(
         job,
         _departures=departures,
@@ -264,7 +264,7 @@ def read_job(folder: str | Path) -> Job:
     return replace(job, folder=str(folder), columns=columns, members_eV=members)
 
 
-def _is_of_earlier_release(folder: Path) -> bool:
+def is_of_earlier_release(folder: Path) -> bool:
     """Return whether 0.6.0 or an earlier release began a folder, whose jobs then list no walls."""
     for path in sorted(folder.glob(f"*/{JOB}")):
         with suppress(QuorumError):  # its job reports the damage
@@ -272,7 +272,7 @@ def _is_of_earlier_release(folder: Path) -> bool:
     return False
 
 
-def _check_former_sites(folder: Path, content: dict[str, Any]) -> None:
+def check_former_sites(folder: Path, content: dict[str, Any]) -> None:
     """Raise `QuorumError` if job.json is that of an antifluorite on the wrong sites."""
     structure, _, formula = str(content.get("crystal", "")).partition(",")[0].partition(" ")
     if formula.isalnum() and correct_former_formula(structure, formula):
@@ -282,14 +282,14 @@ def _check_former_sites(folder: Path, content: dict[str, Any]) -> None:
         )
 
 
-def _departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
+def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
     """The stretches outside the data that a checkpoint lists, or else those in the log."""
     if "outside_data" in checkpoint:
         return [
             from_table(str(folder / CHECKPOINT), Departure, x) for x in checkpoint["outside_data"]
         ]
     # every block echoes its stage, and each attempt ends with the blocks of the production
-    log = _bytes(folder / _LOG).decode(errors="replace")
+    log = _bytes(folder / LOG).decode(errors="replace")
     production = re.split("(?m)^# stage (?!produce)", log)[-1].partition("# stage produce")[2]
     first = re.search(r"(?m)^ *Step .*\n *(\d+)", production)
     return [x.moved(-int(first[1])) for x in of_looks(production.splitlines())] if first else []
@@ -361,7 +361,7 @@ class JobFolder:
             return None
         content = _FORMAT.read(path, "put the file back, or remove its folder")
         try:
-            digest, departures = content.pop("sha256"), _departures_in(self.path, content)
+            digest, departures = content.pop("sha256"), departures_in(self.path, content)
             content.pop("outside_data", None)
             checkpoint = Checkpoint(**content, _departures=departures if content["bytes"] else [])
             if checkpoint.state and digest != self._hash(checkpoint.state):

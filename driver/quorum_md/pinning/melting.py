@@ -10,8 +10,13 @@ from typing import Any
 import numpy as np
 from scipy.special import xlogy
 
-from .._compat.pickles import Restorable
-from .._messages.reasons import (
+from ..averages import free_energy
+from ..averages.centring import measure_centring
+from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
+from ..averages.member_lines import Shifts, add_shifts, measure_enthalpy_shifts
+from ..averages.verdict import INDEPENDENT_DOUBTFUL
+from ..base.arrays import Array
+from ..base.reasons import (
     Kind,
     Reason,
     Sentences,
@@ -21,13 +26,8 @@ from .._messages.reasons import (
     kind_of,
     verdict_of,
 )
-from ..arrays import Array
-from ..averages import free_energy
-from ..averages._centring import measure_centring
-from ..averages._member_lines import Shifts, add_shifts, measure_enthalpy_shifts
-from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
-from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..errors import QuorumError
+from ..migrations.pickles import Restorable
 from ..units import BOLTZMANN_EV_K
 from . import checks
 from .bulk import (
@@ -560,7 +560,7 @@ def liquidus(
         noise2 = noise2 / (len(members) - 1) / slope**2
         model = np.sqrt(np.maximum(members.var(axis=0, ddof=1) - noise2, 0.0))
     reasons = _list_model_doubts(points)
-    reasons += free_energy._judge_far_members([p.shift for p in points if p.shift is not None])
+    reasons += free_energy.judge_far_members([p.shift for p in points if p.shift is not None])
     if scatter > 1:
         reasons.append(
             Reason(

@@ -19,28 +19,28 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._io.files import sha256_of
-from .._material.cells import nearest_distance
-from .._material.composition import Composition
-from .._material.symmetry import symmetry_of
-from .._processes.groups import choose_ranks_per_job, list_layouts, list_machines
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.files import sha256_of
+from ..base.rank_groups import choose_ranks_per_job, list_layouts, list_machines
 from ..errors import QuorumError, QuorumWarning, warn
-from ..lammps.plugin import _renew, is_built
+from ..lammps.cells import nearest_distance
+from ..lammps.plugin import is_built, renew
 from ..lammps.scripts import named_files, read_script
 from ..models.potential import DATA
-from ..order_parameters import _selection
+from ..order_parameters import selection
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, density_of, named
-from ..runs._plumed_actions import ACTIONS, look_up
-from ..runs._support import UNKNOWN
-from ..structures._lengths import MOST_GROWTH
+from ..runs.plumed import ACTIONS, look_up
+from ..runs.support import UNKNOWN
+from ..structures.composition import Composition
+from ..structures.lengths import MOST_GROWTH
+from ..structures.symmetry import symmetry_of
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
-from ._forecast import check_before_pinning
-from ._ipi_with_lammps import choose_engine
-from .crystal import Box, _with_found_lattice, build_box, identity_of, scaled
+from .crystal import Box, build_box, identity_of, scaled, with_found_lattice
 from .engines import check_script
-from .input import PinFile, _force_field, _unit_of, _warn_of_unused_keys
-from .jobs import Job, JobFolder, Planned, Stage, _is_of_earlier_release, planned_jobs, words
+from .forecast import check_before_pinning
+from .input import PinFile, read_force_field, unit_of, warn_of_unused_keys
+from .ipi_with_lammps import choose_engine
+from .jobs import Job, JobFolder, Planned, Stage, is_of_earlier_release, planned_jobs, words
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ def make_ready(file: PinFile) -> Ready:
     """Run all checks that need no simulation; raises `QuorumError`."""
     settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
     if not (settings.crystal.file or settings.crystal.lattice_A):
-        box = _with_found_lattice(file, box)
+        box = with_found_lattice(file, box)
     distance = nearest_distance(box.atoms)
     if distance < 0.7:  # a lattice constant in another unit, or a doubled cell
         raise file.error("crystal", f"lattice_A: got atoms at {distance:.2f} Å, expected it in Å")
@@ -91,14 +91,14 @@ def make_ready(file: PinFile) -> Ready:
     elif re.fullmatch(r"[^ *?[]*\.[^ *?[]*", model) and not file.place(model).exists():
         raise file.error("potential", f"model: {model}: there is no such file")
     values = check_variable(file, box, variable)
-    _warn_of_unused_keys(file)
+    warn_of_unused_keys(file)
     return Ready(file, box, variable, values, _fixed(file, box, variable))
 
 
 def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
     order = file.settings.order_parameter
     variable = named(file.place(order.plumed), order.value, order.backend)
-    if _is_of_earlier_release(file.folder):
+    if is_of_earlier_release(file.folder):
         return replace(variable, _keeps_all=True)
     _check_axes(file, box, variable)
     _check_left_out(variable)
@@ -129,7 +129,7 @@ def _check_left_out(variable: PlumedVariable) -> None:
 def _check_axes(file: PinFile, box: Box, variable: PlumedVariable) -> None:
     """Refuse FCCUBIC without angles if the crystal is rotated against the box."""
     name = file.settings.order_parameter.plumed
-    plumed = _selection.parse(variable._needed, variable._folder)
+    plumed = selection.parse(variable._needed, variable._folder)
     for entry in plumed.statements if box.angles and not plumed.needs_kernel else ():
         turned = any(word.upper().startswith(("PHI=", "THETA=", "PSI=")) for word in entry.words)
         if entry.action == "FCCUBIC" and not turned:
@@ -144,13 +144,13 @@ def _check_axes(file: PinFile, box: Box, variable: PlumedVariable) -> None:
 
 def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
     fixed: dict[str, Any] = {"n_atoms": len(box.atoms), "order_parameter": variable.text}
-    fixed |= _identify_conditions(file) | {"crystal": identity_of(file, box.atoms)}
+    fixed |= identify_conditions(file) | {"crystal": identity_of(file, box.atoms)}
     if isinstance(variable, PlumedVariable):
         fixed["plumed"] = variable.digests()
     return fixed
 
 
-def _identify_conditions(file: PinFile) -> dict[str, Any]:
+def identify_conditions(file: PinFile) -> dict[str, Any]:
     """Return the fixed settings of a job that are known without building its box."""
     settings, potential = file.settings, file.settings.potential
     name = potential.script or potential.model
@@ -164,7 +164,7 @@ def _identify_conditions(file: PinFile) -> dict[str, Any]:
         "interval_steps": settings.run.interval_steps,
     }
     if potential._uses_lammps:
-        force_field = _force_field(file)
+        force_field = read_force_field(file)
         lines = [*force_field.lines]
         if potential.script:  # with the scripts that it includes
             lines = read_script(file.place, name, f"{file.path}: [potential]: script")
@@ -314,8 +314,8 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     """
     (solid, liquid), file = bulk, ready.file
     kelvin, center = solid.temperature_K, file.settings.pin.center
-    _check_melt(file, solid, liquid)
-    _check_phases(ready, solid, liquid)
+    check_melt(file, solid, liquid)
+    check_phases(ready, solid, liquid)
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
     center = 0.5 * (q_s + q_l) if center is None else center
     if not min(q_s, q_l) < center < max(q_s, q_l):
@@ -328,7 +328,7 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
     timestep_fs = solid.interval_fs / file.settings.run.interval_steps
     inertia = inverse_mass * _STIFFNESS_FS2 * timestep_fs**2
-    kappa, origin = _kappa(file, kelvin, q_s - q_l, inertia, factor)
+    kappa, origin = choose_kappa(file, kelvin, q_s - q_l, inertia, factor)
     check_before_pinning(file, bulk, kappa, starts=False)
     width = 100 * (thermal_energy_eV(kelvin) / kappa) ** 0.5 / abs(q_s - q_l)
     row = (
@@ -340,7 +340,7 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     return kappa, center, row
 
 
-def _kappa(
+def choose_kappa(
     file: PinFile, kelvin: float, difference: float, inertia: float, factor: float
 ) -> tuple[float, str]:
     """κ and a phrase that explains it. A control has `factor` times the usual κ."""
@@ -361,7 +361,7 @@ def _kappa(
     return kappa, origin
 
 
-def _check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
+def check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
     """Refuse a melt that boils."""
     growth = liquid["volume_A3"][-1] / skip_transient(solid, "volume_A3").mean()
     if growth > MOST_GROWTH:
@@ -373,7 +373,7 @@ def _check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
         )
 
 
-def _check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
+def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
     """Refuse bulk runs that ended in the same phase, or in phases that Q does not see."""
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
     (crystal, disordered), difference = ready.values, q_s - q_l
@@ -443,7 +443,7 @@ def check_plugin(ready: Ready) -> None:
     lammps = ready.file.settings.potential.engine == "lammps"
     if not (lammps and isinstance(ready.variable, PlumedVariable)):
         return
-    _renew()
+    renew()
     if not is_built():
         raise QuorumError("the LAMMPS plugin, for plumed, is not built; run `quorum lammps build`")
 
@@ -458,7 +458,7 @@ def describe(ready: Ready) -> str:
         f"crystal    {crystal.file or crystal.structure + ' ' + crystal.formula}, interface "
         f"({crystal.interface}), {len(atoms)} atoms ({counts})",
         *([alloy.describe("alloy      the crystal")] if crystal.composition else []),
-        f"symmetry   space group {symmetry_of(_unit_of(ready.file))}; the solid "
+        f"symmetry   space group {symmetry_of(unit_of(ready.file))}; the solid "
         + ("keeps its shape" if box.cubic else "has three free edges"),
         f"box        {words(atoms.cell.lengths())} Å, {words(box.repeats)} cells of "
         f"{words(box.cell)} Å; atoms at {nearest_distance(atoms):.3f} Å; {box.n_held} stay solid",
@@ -500,11 +500,11 @@ def list_jobs(file: PinFile) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _count_most_ranks(ready: Ready) -> int:
+def count_most_ranks(ready: Ready) -> int:
     """Return the most ranks that ranks_per_job = "auto" gives to a job."""
     if ready.file.settings.potential.engine != "lammps":
         return 1
-    return _force_field(ready.file).count_most_ranks(len(ready.box.atoms))
+    return read_force_field(ready.file).count_most_ranks(len(ready.box.atoms))
 
 
 def cost(ready: Ready, world: Any) -> str:
@@ -512,7 +512,7 @@ def cost(ready: Ready, world: Any) -> str:
     check_plugin(ready)
     ranks = ready.file.settings.potential.ranks_per_job
     if ranks == "auto":
-        layouts = list_layouts(list_machines(world), _count_most_ranks(ready))
+        layouts = list_layouts(list_machines(world), count_most_ranks(ready))
         n_pinned = sum(job.kind == "pinned" for job in planned_jobs(ready.file))
         ranks = choose_ranks_per_job(layouts, n_pinned)
     group = world.Split(world.rank // ranks, world.rank) if world.size > 1 else world

@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._compat.pickles import Restorable
-from .._io.model_notes import notes_on_tuning
-from .._material.composition import Composition
-from .._material.probe import read_probed_frame
-from .._messages.checks import expect
-from .._messages.reasons import as_reason, doubted, full_reasons, reasons_for_json
-from ..averages._few_members import read_calibration
-from ..averages._rounding import rounded
-from ..averages.free_energy import MeltingPoint, _describe_members, _members_for_json, for_json
+from ..averages.free_energy import MeltingPoint, describe_members, for_json, members_for_json
+from ..averages.members import read_calibration
+from ..averages.result import rounded
+from ..base.checks import expect
+from ..base.model_notes import notes_on_tuning
+from ..base.reasons import as_reason, doubted, full_reasons, reasons_for_json
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, GREY, legend, new_panels, save, style
 from ..figures.draw import draw_across, draw_errors
-from ..lammps._probe import judge_faults, read_warnings
+from ..lammps.box_probe import read_probed_frame
+from ..lammps.probe import judge_faults, read_warnings
+from ..migrations.pickles import Restorable
+from ..structures.composition import Composition
 from ..units import BOLTZMANN_EV_K
 from . import melting
 from .bulk import SAME, bulk, first_fraction, fusion
@@ -200,7 +200,7 @@ def lines(report: Report) -> list[str]:
     """The text of `quorum pin analyse`."""
     text: list[str] = []
     for branch in report.branches:
-        text += [*_table(report, branch), *_melting_lines(report, branch), ""]
+        text += [*_table(report, branch), *melting_lines(report, branch), ""]
     if report.liquidus is not None:
         text += [*_liquidus_lines(report, report.liquidus), ""]
     if report.controls:
@@ -256,7 +256,7 @@ def _table(report: Report, branch: Branch) -> list[str]:
     return rows
 
 
-def _melting_lines(report: Report, branch: Branch) -> list[str]:
+def melting_lines(report: Report, branch: Branch) -> list[str]:
     fit, at = branch.melting, branch.at_melting
     if fit is None:
         return _wrapped(f"no melting point: {branch.reason}", "", "  ")
@@ -272,25 +272,25 @@ def _melting_lines(report: Report, branch: Branch) -> list[str]:
     if fit.members_enthalpy_eV is not None and np.isfinite(fit.members_enthalpy_eV).all():
         span = f"{fit.members_enthalpy_eV.min():.3g} … {fit.members_enthalpy_eV.max():.3g}"
         text.append(f"  Δh of the members at their own melting points: {span} eV/atom")
-    text += [f"  {line}" for line in _describe_members(fit, _find_calibration(report, fit))]
+    text += [f"  {line}" for line in describe_members(fit, _find_calibration(report, fit))]
     if branch.slope_z is not None:
         word = "agrees with" if abs(branch.slope_z) <= _AGREES else "differs from"
         relation = f"{word} the enthalpies of the bulk runs: {branch.slope_z:+.1f} standard errors"
         text.append(f"  slope of the points {relation}")
-    for sentence in _caveats(branch, fit):
+    for sentence in caveats(branch, fit):
         text += _wrapped(sentence, "  ")
     if fit.verdict != "ok" or fit.reasons:
         text.append(f"  {fit.verdict}:")
     # longer or further runs do not help against an invalid one, so that its reason comes first
     reasons = sorted(full_reasons(fit), key=lambda x: as_reason(x).level != "invalid")
-    return text + [line for reason in _collapsed(reasons) for line in _wrapped(reason)]
+    return text + [line for reason in collapsed(reasons) for line in _wrapped(reason)]
 
 
 def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
     return read_calibration(fit.origin, Path(report.folder).parent)
 
 
-def _caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
+def caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
     """Sentences on errors that no error bar includes: extrapolation, and the size of the box."""
     caveats, kelvins, T = [], [p.temperature_K for p in branch.used], fit.temperature_K
     low, high = min(kelvins), max(kelvins)
@@ -306,7 +306,7 @@ def _caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
     return caveats
 
 
-def _collapsed(reasons: list[str]) -> list[str]:
+def collapsed(reasons: list[str]) -> list[str]:
     """Merge sentences that differ only in their numbers into the one with the largest numbers."""
     alike: dict[str, list[str]] = {}
     for text in reasons:
@@ -358,7 +358,7 @@ def _named(source: Any, names: str) -> dict[str, Any]:
 
 
 def _melting_point(report: Report, fit: MeltingPoint | None) -> dict[str, Any] | None:
-    return None if fit is None else _members_for_json(fit, _find_calibration(report, fit))
+    return None if fit is None else members_for_json(fit, _find_calibration(report, fit))
 
 
 def _branch(report: Report, branch: Branch) -> dict[str, Any]:

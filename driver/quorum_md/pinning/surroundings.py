@@ -7,9 +7,9 @@ from pathlib import Path
 import numpy as np
 from ase import Atoms
 
-from .._io.files import write_atomically
-from .._material.cells import nearest_distance
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.files import write_atomically
+from ..lammps.cells import nearest_distance
 from ..neighbours import NeighborList, periodic_box
 
 INPUT = "crystal.dat"

@@ -16,17 +16,16 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._io.files import STOPPED, GrowingFile, write_atomically
-from .._messages.checks import nearest
-from .._processes.crashes import crash_as_error
-from .._processes.groups import Groups, choose_ranks_per_job
+from ..base.checks import nearest
+from ..base.crashes import crash_as_error
+from ..base.files import STOPPED, GrowingFile, write_atomically
+from ..base.rank_groups import Groups, choose_ranks_per_job
 from ..errors import QuorumError, progress
-from ._forecast import check_before_pinning, list_warnings
-from ._ipi_with_lammps import choose_engine
-from ._unchanged import check_folder, check_unchanged, fixed_settings
 from .bulk import bulk
 from .crystal import with_composition
+from .forecast import check_before_pinning, list_warnings
 from .input import read_pin
+from .ipi_with_lammps import choose_engine
 from .jobs import (
     COLUMNS,
     ROW,
@@ -37,8 +36,8 @@ from .jobs import (
     JobFolder,
     Planned,
     Stage,
-    _is_of_earlier_release,
-    _name_wall_columns,
+    is_of_earlier_release,
+    name_wall_columns,
     planned_jobs,
     read_job,
     temperatures,
@@ -47,13 +46,14 @@ from .melting import point
 from .prepare import (
     HEAD,
     Ready,
-    _count_most_ranks,
     check_plugin,
     choose_bias,
+    count_most_ranks,
     make_ready,
     stages,
     two_phases,
 )
+from .unchanged import check_folder, check_unchanged, fixed_settings
 
 PREPARED = "prepared.dat"
 _NEAR = 0.005  # default relative tolerance of "find"
@@ -103,7 +103,7 @@ class _JobRun:
             "seed": settings.run.seeds[job.number],
         }
         variable, group = workflow.ready.variable, workflow.group
-        if not _is_of_earlier_release(workflow.file.folder):
+        if not is_of_earlier_release(workflow.file.folder):
             self.about["walls"] = [str(wall) for wall in variable._walls]
         engine = choose_engine(workflow.file)
         self.engine = engine(workflow.file, variable, group, folder.path, job.name)
@@ -194,7 +194,7 @@ class _JobRun:
         self.engine.save(place / at.state)
         if workflow.root:
             about, members = self.about, "".join(f" member_{k}_eV" for k in range(n_members))
-            columns = *COLUMNS, *_name_wall_columns(len(about.get("walls", ())))
+            columns = *COLUMNS, *name_wall_columns(len(about.get("walls", ())))
             head = (
                 f"# {about['kind']}, {about['temperature_K']:g} K, {about['pressure_GPa']:g} GPa; "
                 f"q: {about['order_parameter']}\n"
@@ -230,7 +230,7 @@ class Workflow(Groups):
         self.file, self.settings = ready.file, ready.file.settings
         self._warnings: set[str] = set()  # those that have been reported
         check_plugin(ready)
-        super().__init__(ready.file, world, ready.files(), began, _count_most_ranks(ready))
+        super().__init__(ready.file, world, ready.files(), began, count_most_ranks(ready))
 
     def run_job(self, job: Planned) -> bool:
         """Run a job, and repeat it while the analysis refuses it and attempts are left."""

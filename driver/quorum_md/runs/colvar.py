@@ -9,14 +9,14 @@ from collections.abc import Collection
 import numpy as np
 from numpy.typing import NDArray
 
-from .._io import tables
-from .._io.tables import Column, PathLike, Table
-from ..arrays import Array, Integers
+from ..base import tables
+from ..base.arrays import Array, Integers
+from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError, warn
 from ..units import ipi_unit
-from ._bias import ENSEMBLE_BIAS
-from ._bias_energy import StatedBias
-from ._plumed_input import TIMES_FS
+from .bias import ENSEMBLE_BIAS
+from .bias_energy import StatedBias
+from .plumed import TIMES_FS
 from .run import Run
 
 _BIAS = ("bias", "rbias")
@@ -24,7 +24,7 @@ _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
 
-def _last_rows(path: PathLike) -> tuple[Table, str]:
+def last_rows(path: PathLike) -> tuple[Table, str]:
     """The last row of each time, and a sentence if the others may be of other walkers or runs."""
     comments, values = tables.read_rows(path, "PLUMED")
     headers = [text.split()[2:] for text in comments if text.split()[:2] == ["#!", "FIELDS"]]
@@ -56,7 +56,7 @@ def _mixture(path: PathLike, time: Array, rows: Array) -> str:
     return ""
 
 
-def _read_time_fs(time_unit: str) -> float:
+def read_time_fs(time_unit: str) -> float:
     """Return a unit of time as PLUMED or i-PI spells it; raises `QuorumError` for another."""
     unit = time_unit.lower()
     unit_fs = TIMES_FS.get(unit) or ipi_unit("time", unit)
@@ -65,7 +65,7 @@ def _read_time_fs(time_unit: str) -> float:
     return unit_fs
 
 
-def _common_rows(
+def common_rows(
     table: Table, steps: Integers, timestep_fs: float, unit_fs: float
 ) -> list[NDArray[np.intp]]:
     """Indices of the steps that a COLVAR file has, and of its rows at these."""
@@ -89,7 +89,7 @@ def _is_of_i_pi(run: Run) -> bool:
     return ENSEMBLE_BIAS in run.roles.no_observable  # only i-PI has this column, also in records
 
 
-def _stated_bias(
+def stated_bias(
     run: Run,
     path: str,
     names: str,
@@ -102,15 +102,15 @@ def _stated_bias(
 
     `opes` are labels that are known to be of OPES.
     """
-    table, mixture = _last_rows(path)
+    table, mixture = last_rows(path)
     if _is_of_i_pi(run):
         _check_stride(table, run.steps, timestep_fs / unit_fs)
-    frames, rows = _common_rows(table, run.steps, timestep_fs, unit_fs)
+    frames, rows = common_rows(table, run.steps, timestep_fs, unit_fs)
     has_all_steps = np.array_equal(np.diff(rows), np.diff(run.steps[frames]))
     whole, table = table, table.take(rows)
-    present = [_parts(column.name) for column in table.columns]
+    present = [parts(column.name) for column in table.columns]
     opes = {*opes, *(label for label, component in present if component in _OF_OPES)}
-    named = [_parts(name) for name in names.split(",")]
+    named = [parts(name) for name in names.split(",")]
     labels = [label for label, _ in named]  # "" for a sum by COMBINE
     biases = [
         x if x and component in _BIAS else f"{x}.{component}".strip(".") for x, component in named
@@ -171,7 +171,7 @@ def _check_stride(table: Table, steps: Integers, timestep: float) -> None:
         )
 
 
-def _parts(name: str) -> tuple[str, str]:
+def parts(name: str) -> tuple[str, str]:
     """Label and component of a column; the label is "" if the name has no dot."""
     label, _, component = name.rpartition(".")
     return label, component

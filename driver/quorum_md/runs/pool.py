@@ -11,28 +11,28 @@ from dataclasses import replace
 
 import numpy as np
 
-from .._io.files import with_digests
-from .._io.tables import check_finite
-from .._messages.reasons import Kind, Reason, full_sentences
-from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
+from ..base.arrays import Array
+from ..base.files import with_digests
+from ..base.reasons import Kind, Reason, full_sentences
+from ..base.tables import check_finite
 from ..errors import QuorumError
-from ..units import _BAR_GPA, EV_A3_BAR, thermal_energy_eV
-from ._bias_actions import judge_changes
-from ._bias_changes import doubt_of_change
-from ._bias_energy import StatedBias, find_copies, paired, taken_off
-from ._conditions import Trait
-from ._overlaps import Group, OverlapGraph, state_in_words, state_of
-from ._relaxation import Relaxation, of_pool, of_states
-from ._windows import are_windows, describe_obstacle, weigh_windows
+from ..units import BAR_GPA, EV_A3_BAR, thermal_energy_eV
+from .bias_actions import judge_changes
+from .bias_changes import doubt_of_change
+from .bias_energy import StatedBias, find_copies, paired, taken_off
+from .conditions import Trait
+from .overlaps import Group, OverlapGraph, state_in_words, state_of
+from .relaxation import Relaxation, of_pool, of_states
 from .run import Run, exchanges_of_runs, positive_temperature, volumes_A3
+from .windows import are_windows, describe_obstacle, weigh_windows
 
 _CARRIES = 0.5  # least weight of a state that decides about a pool, over that of the heaviest
 _OTHER_UNIT = 100.0  # a pressure that is so many times that of the runs was probably meant in bar
 
 
-def _freed(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
+def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     """Remove a bias from a run, by weighting its frames with e^{+V_bias/kT}.
 
     A bias that changes with time makes all averages doubtful.
@@ -92,8 +92,8 @@ def pooled(
     If runs at several states fall into groups without overlap, such as a crystal and its melt, the
     result has only the frames of the group nearest to the wanted state, and a note on the others.
     """
-    group = _choose_group(runs, temperature_K, pressure_bar)
-    return _pool_group(runs, group, temperature_K, pressure_bar)
+    group = choose_group(runs, temperature_K, pressure_bar)
+    return pool_group(runs, group, temperature_K, pressure_bar)
 
 
 def _target(
@@ -103,11 +103,11 @@ def _target(
     target_K = first.temperature_K if temperature_K is None else positive_temperature(temperature_K)
     if pressure_bar is None:
         return target_K, first.pressure_bar
-    _check_pressure(first)
+    check_pressure(first)
     return target_K, float(pressure_bar)
 
 
-def _choose_group(
+def choose_group(
     runs: Sequence[Run], temperature_K: float | None, pressure_bar: float | None
 ) -> Group:
     """Choose the runs that `pooled` uses at a state."""
@@ -116,11 +116,11 @@ def _choose_group(
     if are_windows(runs) and runs[0].bias_eV is not None:  # `_pool_all` tests their overlaps
         return Group(range(len(runs)))
     target_K, target_bar = _target(runs[0], temperature_K, pressure_bar)
-    _check_pool(runs, {run.temperature_K for run in runs} == {target_K})
+    check_pool(runs, {run.temperature_K for run in runs} == {target_K})
     return OverlapGraph(runs).group_at((target_K, target_bar or 0.0))
 
 
-def _pool_group(
+def pool_group(
     runs: Sequence[Run], group: Group, temperature_K: float | None, pressure_bar: float | None
 ) -> Run:
     """Pool a group among some runs, with its notes and doubts."""
@@ -140,7 +140,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     if len(runs) == 1 and (target, target_bar) == (first.temperature_K, first.pressure_bar):
         return first
     one_state = {run.temperature_K for run in runs} == {target}
-    _check_pool(runs, one_state)
+    check_pool(runs, one_state)
     runs = [runs[k] for k in pooled_order(runs)]
     states = sorted({state_of(run) for run in runs})
     lengths = [len(run.steps) for run in runs]
@@ -237,7 +237,7 @@ def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation 
         parts = [x._relaxation for x in runs if x._relaxation and state_of(x) == (kelvin, bar)]
         if parts and weight >= _CARRIES * max(totals.values()):
             words = [f"{kelvin:g} K"] if len(kelvins) > 1 else []
-            words += [f"{bar * _BAR_GPA:g} GPa"] if len(bars) > 1 else []
+            words += [f"{bar * BAR_GPA:g} GPa"] if len(bars) > 1 else []
             states.append((weight, replace(of_pool(parts), where=" and ".join(words))))
     return of_states(states)
 
@@ -254,9 +254,9 @@ def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float |
     if kelvins != {target_K}:
         closer.append(f"a closer temperature (the runs have {span(kelvins, 1, 'K')})")
     if target_bar is not None and bars != {target_bar}:
-        closer.append(f"a closer pressure (the runs have {span(bars, _BAR_GPA, 'GPa')})")
+        closer.append(f"a closer pressure (the runs have {span(bars, BAR_GPA, 'GPa')})")
         if abs(target_bar) > _OTHER_UNIT * max(map(abs, bars)):
-            number = f"{target_bar * _BAR_GPA:g}"
+            number = f"{target_bar * BAR_GPA:g}"
             hint = f"; --at-pressure {number} is in GPa, unlike {number}bar"
     if not closer:
         return ""
@@ -264,7 +264,7 @@ def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float |
     return f"choose {' or '.join(closer)}, or pool runs in between{hint}"
 
 
-def _check_pool(runs: Sequence[Run], one_temperature: bool) -> None:
+def check_pool(runs: Sequence[Run], one_temperature: bool) -> None:
     """Raise `QuorumError` unless the runs are of one system, and can be pooled."""
     check_models(runs)
     # energies also tell the phases at several pressures apart
@@ -272,11 +272,11 @@ def _check_pool(runs: Sequence[Run], one_temperature: bool) -> None:
     for run in runs:
         if needs_energy:
             run._require_energy("reweighting between states")
-        if problem := _problem(run, runs[0], len(runs) > 1, one_temperature):
+        if problem := find_pooling_problem(run, runs[0], len(runs) > 1, one_temperature):
             raise QuorumError(f"{run.table.path}: {problem}")
 
 
-def _check_pressure(run: Run) -> None:
+def check_pressure(run: Run) -> None:
     """Raise `QuorumError` unless a run is at a known, constant pressure."""
     if run.pressure_bar is None:
         found = "is at constant volume" if run.constant_volume else "does not state one pressure"
@@ -310,7 +310,7 @@ def check_models(runs: Sequence[Run]) -> None:
             )
 
 
-def _problem(run: Run, first: Run, several: bool, one_state: bool) -> str:
+def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -> str:
     """The reason why a run cannot be pooled with the first; "" if there is none. Unless all runs
     are in `one_state`, its frames must also allow reweighting to another temperature."""
     other = first.table.path

@@ -16,10 +16,13 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._compat.pickles import Restorable
-from .._io.tables import Column, Table, check_finite, fluctuates
-from .._messages.checks import expect
-from .._messages.reasons import (
+from ..averages import ensemble
+from ..averages.ensemble import ExchangeFrames, FrameWeights
+from ..averages.origin import Origin
+from ..averages.reweighting import Reweighted, add_distances, function_of_average, reweight
+from ..base.arrays import Array, Integers
+from ..base.checks import expect
+from ..base.reasons import (
     OF_MEMBERS,
     Kind,
     PlainText,
@@ -30,33 +33,28 @@ from .._messages.reasons import (
     full_sentences,
     overruled,
 )
-from .._physics.unit_symbols import symbol
-from ..arrays import Array, Integers
-from ..averages import ensemble
-from ..averages._origin import Origin
-from ..averages.ensemble import ExchangeFrames, FrameWeights
-from ..averages.reweighting import Reweighted, _add_distances, function_of_average, reweight
+from ..base.tables import Column, Table, check_finite, fluctuates
+from ..base.unit_symbols import symbol
 from ..errors import QuorumError
-from ..units import _BAR_GPA, ENERGY_EV, energy_unit_eV, thermal_energy_eV
-from ._bias import Bias as Bias
-from ._conditions import Trait, broken_conditions, conduction
-from ._departures import Departure, reason_of
-from ._dump_steps import DumpSteps
-from ._fluctuations import MODULI, Fluctuation, converted, fluctuation_named
-from ._momenta import Momenta, describe_momenta
-from ._relaxation import Relaxation
-from ._sampling import Sampling
-from ._softening import judge_softening
-from ._stages import Stages
-from ._swaps import SwapHistory
+from ..migrations.pickles import Restorable
+from ..units import BAR_GPA, ENERGY_EV, energy_unit_eV, thermal_energy_eV
+from .bias import Bias as Bias  # stored pickles name it in this module
+from .conditions import Trait, broken_conditions, conduction
+from .departures import Departure, reason_of
+from .fluctuations import MODULI, Fluctuation, converted, fluctuation_named
+from .momenta import Momenta, describe_momenta
+from .relaxation import Relaxation
+from .sampling import Sampling
+from .softening import judge_softening
+from .steps import DumpSteps, Stages
+from .swaps import SwapHistory
 
 if TYPE_CHECKING:
     from ..observables import Axis
-    from ..structures._masses import Masses
     from ..structures.beside import DumpFacts
+    from ..structures.masses import Masses
 
 
-Bias.__module__ = __name__  # its released path, which pickles name
 REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
@@ -252,7 +250,7 @@ class Run(PlainText):
     @property
     def _pressure_GPa(self) -> float | None:
         """The pressure, without the rounding errors of its conversion."""
-        return None if self.pressure_bar is None else float(f"{self.pressure_bar * _BAR_GPA:.12g}")
+        return None if self.pressure_bar is None else float(f"{self.pressure_bar * BAR_GPA:.12g}")
 
     @property
     def kT_eV(self) -> float:
@@ -318,14 +316,14 @@ class Run(PlainText):
         average = partial(function_of_average, function)
         result, values = self._averaged(average, observable, method, order)
         result = self._without_samples(result, observable)
-        name = _name_function(function, observable.name)
+        name = name_function(function, observable.name)
         unit = str(getattr(function, "unit", ""))
         observable = replace(observable, name=name, unit=unit, values=values, axes=())
         return observable, self._finished(result, observable)
 
     def _without_samples(self, result: Reweighted, observable: Observable) -> Reweighted:
         """Make an average invalid if its column is a function of earlier frames."""
-        if not _is_one_of(observable.name, self.roles.accumulated):
+        if not is_one_of(observable.name, self.roles.accumulated):
             return result
         reason = Reason(
             Kind.RUNNING_AVERAGE,
@@ -348,7 +346,7 @@ class Run(PlainText):
         result = replace(result, origin=origin)
         if self.n_atoms and result.n_members > 1:
             committee = self._committee_run()
-            result = _add_distances(result, committee, self.n_atoms, self.potentials)
+            result = add_distances(result, committee, self.n_atoms, self.potentials)
             result = judge_softening(self, committee, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
@@ -361,7 +359,7 @@ class Run(PlainText):
             doubts += filter(None, [conduction(name, result, self._traits)])
         if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
             return overruled(result, faults[0])
-        if relaxation and not _is_one_of(name, self.roles.accumulated):
+        if relaxation and not is_one_of(name, self.roles.accumulated):
             is_of_cell = Trait.SWAPS in self._traits and self._is_of_bulk(observable, energy=False)
             result = relaxation.judged(result, is_of_cell)
         return doubted(result, *doubts)
@@ -376,7 +374,7 @@ class Run(PlainText):
             *broken_conditions(name, traits, dipoles, has_members),
         ]
         is_weighted = has_members or self.weights is not None
-        if is_weighted and _is_one_of(name, self.roles._block_averages):
+        if is_weighted and is_one_of(name, self.roles._block_averages):
             fact = f"{name} is a mean over several steps, but the weights are those of the last one"
             advice = "print the quantity of each step, and average that"
             doubts.append(Reason(Kind.NO_REWEIGHTING, fact, advice))
@@ -385,7 +383,7 @@ class Run(PlainText):
     def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
         """True for a function of the cell and, with `energy`, of the total energy."""
         name, values, roles = observable.name, observable.values, self.roles
-        if name.partition(":")[0] in _OF_CELL or _is_one_of(name, (roles.volume, *_EDGES)):
+        if name.partition(":")[0] in _OF_CELL or is_one_of(name, (roles.volume, *_EDGES)):
             return not observable.committee
         if self._fluctuation(name) or observable._doubts:
             return False
@@ -457,7 +455,7 @@ class Run(PlainText):
             driving = column.name == roles.driving
             if column.name in self._bias_columns or (driving and self._energy_problem):
                 continue
-            if driving or not _is_one_of(column.name, others):
+            if driving or not is_one_of(column.name, others):
                 names += [
                     part.name
                     for part in _components(column)
@@ -506,10 +504,10 @@ class Run(PlainText):
             return Observable(name, fluctuation.unit, self.energies_eV, *about, _details=details)
         column = self._column(name)
         check_finite(self.table.path, self.steps, column.values, f"a value of {name}")
-        if self._energy_problem and not _is_one_of(column.name, self.roles.with_members):
+        if self._energy_problem and not is_one_of(column.name, self.roles.with_members):
             if column.name == self.roles.driving or self._share(column):
                 self._require_energy(name)
-        if self.carried and _is_one_of(column.name, self.roles.momenta):
+        if self.carried and is_one_of(column.name, self.roles.momenta):
             raise QuorumError(
                 f"{self.table.path}: {name} depends on momenta, which cannot be reweighted to "
                 f"{self.temperature_K:g} K; average it over a run at that temperature alone"
@@ -536,7 +534,7 @@ class Run(PlainText):
         share, roles, notes = self._share(column), self.roles, []
         if share:
             written_eV = ensemble.reference_energies(self.energies_eV, self.reference)
-            if not _is_one_of(column.name, roles.with_members):
+            if not is_one_of(column.name, roles.with_members):
                 written_eV = self._written_eV()
             values = values[:, None] + share * (self.energies_eV - written_eV[:, None])
             notes.append(f"{label}: with each member's own energy in it")
@@ -551,7 +549,7 @@ class Run(PlainText):
                 advice = "run single members (`quorum import --member`)"
             doubts.append(Reason(Kind.NO_REWEIGHTING, f"it {fact}", advice))
             notes.append(f"{label} {fact}")
-        elif not share and not _is_one_of(column.name, roles.positions + roles.momenta):
+        elif not share and not is_one_of(column.name, roles.positions + roles.momenta):
             notes.append(
                 f"{label} is taken for a function of positions and cell alone: if energies "
                 "or forces are in it, its model error lacks what the members differ by in them"
@@ -566,8 +564,8 @@ class Run(PlainText):
         """True if a column depends on the driving potential's forces or on parts of its energy.
         Another potential would give other values in the same frames."""
         share = self._share(column) if share is None else share
-        holds = _is_one_of(column.name, self.roles.with_driving + self.roles.with_members)
-        has_forces = _is_one_of(column.name, self.roles.forces)
+        holds = is_one_of(column.name, self.roles.with_driving + self.roles.with_members)
+        has_forces = is_one_of(column.name, self.roles.forces)
         return (has_forces and (holds or not share)) or (holds and not share)
 
     def _written_eV(self) -> Array:
@@ -580,7 +578,7 @@ class Run(PlainText):
     def unit_eV(self, column: Column) -> float | None:
         """Unit of a column in eV; None if it is not an energy."""
         ambiguous = column.unit in ("atomic_unit", "kelvin")  # units of other quantities too
-        known = not ambiguous or _is_one_of(column.name, self.roles.energies)
+        known = not ambiguous or is_one_of(column.name, self.roles.energies)
         return energy_unit_eV(column.unit) if known else None
 
     def _share(self, column: Column) -> float:
@@ -592,11 +590,11 @@ class Run(PlainText):
         if Trait.NO_ENERGY in self._traits:
             return 0.0
         unit_eV, roles = self.unit_eV(column), self.roles
-        holds = _is_one_of(column.name, roles.with_driving + roles.with_members)
+        holds = is_one_of(column.name, roles.with_driving + roles.with_members)
         if holds and unit_eV:
             return 1 / unit_eV
         others = roles.positions + roles.momenta + roles.no_observable
-        if column.values.ndim > 1 or (not holds and _is_one_of(column.name, others)):
+        if column.values.ndim > 1 or (not holds and is_one_of(column.name, others)):
             return 0.0
         terms = [self._written_eV()]
         for name in (roles.temperature, roles.volume):
@@ -660,7 +658,7 @@ def check_atoms(given: int, known: int | None, path: str) -> None:
         raise QuorumError(f"--atoms: got {given}, expected {known} as in {path}; correct it")
 
 
-def _name_function(function: Callable[[Any], Any], argument: str) -> str:
+def name_function(function: Callable[[Any], Any], argument: str) -> str:
     """Return the name of a function of an average, such as "cube(Lx)"."""
     return f"{getattr(function, '__name__', 'function')}({argument})"
 
@@ -692,7 +690,7 @@ def _components(column: Column) -> list[Column]:
     return [replace(column, name=f"{column.name}[{k}]", values=values) for k, values in parts]
 
 
-def _is_one_of(name: str, names: tuple[str, ...]) -> bool:
+def is_one_of(name: str, names: tuple[str, ...]) -> bool:
     """True if the name of a column matches a tuple of `ColumnRoles`."""
     base = re.split(r"[(\[]", name)[0]
     return any(w in (base, name) or (w[-1:] == "*" and base.startswith(w[:-1])) for w in names)

@@ -1,5 +1,5 @@
 """Structures and trajectories from the files of any program, and cells of ice."""
 
-from ._ice import ice
+from .ice_crystals import ice
 
 __all__ = ["ice"]

@@ -8,18 +8,19 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from fnmatch import fnmatch
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from .._io.text import open_text
-from .._messages.limits import ATOM_TYPES
-from .._parsing.elements import atomic_number, element_of_mass
-from .._parsing.lammps_words import _covers, commands_of, words_of
+from ..base.checks import ATOM_TYPES
+from ..base.elements import atomic_number, element_of_mass
+from ..base.lammps_words import commands_of, covers, words_of
+from ..base.text import open_text
 from ..errors import QuorumError
-from ._masses import Masses
-from .foreign import _types_and_masses, types_of_data
+from ..migrations.moved_modules import find_moved_name
+from .foreign import types_and_masses, types_of_data
+from .masses import Masses
 
 _NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
@@ -42,10 +43,10 @@ def facts_beside(dump: str) -> DumpFacts:
     Only files with a command that writes the dump count. Facts that they do not have, or that
     differ between them, are left open.
     """
-    return _search_folder(dump, may_guess=True)[0]
+    return search_folder(dump, may_guess=True)[0]
 
 
-def _search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
+def search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
     """The facts and masses on which the files that write a dump agree.
 
     A name with a variable may be that of any run. So it counts only with `may_guess`.
@@ -53,7 +54,7 @@ def _search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
     return _beside(dump, may_guess, Path(dump).parent.stat().st_mtime_ns)
 
 
-def _find_facts(commands: _Commands, file: Path, dump: str) -> DumpFacts:
+def find_facts(commands: _Commands, file: Path, dump: str) -> DumpFacts:
     """The facts of a dump by the commands of one log or script."""
     dumps = (words for words in commands if _writes(words, Path(dump).name))
     groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
@@ -73,11 +74,11 @@ def _beside(dump: str, with_variables: bool, _: int) -> tuple[DumpFacts, Masses]
                 continue
             commands = [words_of(command) for _, command in commands_of(_read_head(file))]
             if dumps := [words for words in commands if _writes(words, path.name)]:
-                facts.append(_find_facts(commands, file, dump))
+                facts.append(find_facts(commands, file, dump))
                 start = commands.index(dumps[-1])
                 runs = (k for k, words in enumerate(commands) if k > start and words[0] == "run")
                 end = next(runs, len(commands)) if dumps[-1][0] == "dump" else start
-                masses.append(_masses_of(commands[:end], file))
+                masses.append(masses_of(commands[:end], file))
     stated = {each.units for each in facts if each.units}
     known = {each.elements for each in facts if each.elements}
     agreed = DumpFacts(
@@ -138,16 +139,16 @@ def _elements(commands: _Commands, folder: Path) -> tuple[str, ...]:
     return tuple(str(types[k]) for k in sorted(types))
 
 
-def _masses_of(commands: _Commands, file: Path) -> Masses:
+def masses_of(commands: _Commands, file: Path) -> Masses:
     """The masses after the commands of a log or script, with the names that its dumps have."""
     names: Sequence[str] = _elements(commands, file.parent)
     for words in commands:
         if words[0] == "dump_modify" and "element" in words:
             names = [*takewhile(atomic_number, words[words.index("element") + 1 :])] or names
-    return Masses.by_type(str(file), _masses_of_types(commands, file.parent), names)
+    return Masses.by_type(str(file), masses_of_types(commands, file.parent), names)
 
 
-def _masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
+def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
     """Mass in Da of each atom type that some commands, or their data files, give one."""
     masses: dict[int, float] = {}
     labels: dict[str, str] = {}
@@ -159,14 +160,14 @@ def _masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
             case ["read_data", name, *options]:
                 masses = masses if "add" in options else {}
                 with suppress(QuorumError, ValueError):  # another kind of file, or none
-                    types, own = _types_and_masses(folder / name)
+                    types, own = types_and_masses(folder / name)
                     masses, n_types = masses | own, max(n_types, len(types))
             case ["labelmap", "atom", *pairs]:
                 labels |= dict(zip(pairs[1::2], pairs[::2], strict=False))
             case ["mass", word, value]:
                 word = labels.get(word, word)
                 n_types = max(n_types, int(word) if word.isdecimal() else 1)
-                for kind in (k for k in range(1, min(n_types, ATOM_TYPES) + 1) if _covers(word, k)):
+                for kind in (k for k in range(1, min(n_types, ATOM_TYPES) + 1) if covers(word, k)):
                     masses.pop(kind, None)
                     with suppress(ValueError):  # a variable
                         masses[kind] = float(value)
@@ -175,5 +176,8 @@ def _masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
             case ["pair_coeff", word, _, first, *rest]:
                 if _SETS_MASSES.match(first if style.startswith("hybrid") else style):
                     kept = {k for k, name in enumerate(rest[-n_types:], 1) if name == "NULL"}
-                    masses = {k: x for k, x in masses.items() if k in kept or not _covers(word, k)}
+                    masses = {k: x for k, x in masses.items() if k in kept or not covers(word, k)}
     return masses
+
+
+__getattr__ = partial(find_moved_name, __name__)  # for the functions that pickled runs name

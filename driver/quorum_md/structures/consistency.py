@@ -15,12 +15,12 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, complete_cells, periodic_box, perpendicular_widths
 from ..units import HARTREE_EV
-from ._lengths import COLLAPSED, length_mistake, usual_distance
 from .label_units import STATEMENT, label_unit
+from .lengths import COLLAPSED, length_mistake, usual_distance
 
 # largest differences between similar structures: rms displacement of the atoms, and strain
 _NEAR_A, _NEAR_STRAIN = 0.3, 0.05
@@ -160,12 +160,10 @@ def check_label_units(frames: Sequence[Atoms], where: str) -> None:
     stated = any(STATEMENT.search(key) for atoms in frames for key in atoms.info)
     if (distance := usual_distance(frames)) < COLLAPSED:
         raise QuorumError(f"{where}: {length_mistake(distance)}")
-    frames = [atoms for atoms in frames if "energy" in atoms.calc.results and _is_sound(atoms)]
+    frames = [atoms for atoms in frames if "energy" in atoms.calc.results and is_sound(atoms)]
     unknown = {"energy", "stress"}
     message = ""
-    for comparison in (
-        c for compare in (_near_structures, _pair_potential) for c in compare(frames)
-    ):
+    for comparison in (c for compare in (near_structures, pair_potential) for c in compare(frames)):
         if comparison.quantity in unknown:
             message = comparison.mistake()
             unknown -= {comparison.quantity} if comparison.ratio() else set()
@@ -219,7 +217,7 @@ def better_unit(energies: Array, others_eV: Array, composition: Array) -> str:
     return best if agrees else ""
 
 
-def _is_sound(atoms: Atoms) -> bool:
+def is_sound(atoms: Atoms) -> bool:
     """Return whether neighbours can be found: positions are finite, and the cell is not flat."""
     if not np.isfinite(atoms.positions).all() or not np.isfinite(atoms.cell.array).all():
         return False
@@ -266,7 +264,7 @@ def _other_energies(elements: Array, counts: Array, energies: Array) -> str:
     return ""
 
 
-def _tensor(atoms: Atoms) -> Array | None:
+def get_stress_tensor(atoms: Atoms) -> Array | None:
     """(3, 3) stress of a periodic structure; None if it has none."""
     stress = atoms.calc.results.get("stress")
     if stress is None or not all(atoms.pbc):
@@ -274,7 +272,7 @@ def _tensor(atoms: Atoms) -> Array | None:
     return np.reshape(stress if np.size(stress) == 9 else np.asarray(stress)[_VOIGT], (3, 3))
 
 
-def _near_structures(frames: Sequence[Atoms]) -> Iterator[Comparison]:
+def near_structures(frames: Sequence[Atoms]) -> Iterator[Comparison]:
     """Compare similar structures: energies with the work of the forces in equal cells, and the
     stress with energies in cells that differ."""
     last: dict[bytes, Atoms] = {}
@@ -285,7 +283,7 @@ def _near_structures(frames: Sequence[Atoms]) -> Iterator[Comparison]:
             pairs.append((last[kind], atoms))
         last[kind] = atoms
     chosen = np.random.default_rng(0).permutation(len(pairs))[:_MOST_PAIRS]
-    rows = [row for k in chosen if (row := _work(*pairs[k]))]
+    rows = [row for k in chosen if (row := work(*pairs[k]))]
     for quantity, source in (("energy", "forces"), ("stress", "energy")):
         numbers = np.array([row[1:] for row in rows if row[0] == quantity]).reshape(-1, 4)
         numbers = numbers[(numbers[:, :2] != 0).all(axis=1)]
@@ -300,7 +298,7 @@ def _near_structures(frames: Sequence[Atoms]) -> Iterator[Comparison]:
         yield Comparison(quantity, source, *both, n_atoms, volume, None, 0.9, 0.01, limit=1.75)
 
 
-def _work(first: Atoms, second: Atoms) -> tuple[str, float, float, int, float] | None:
+def work(first: Atoms, second: Atoms) -> tuple[str, float, float, int, float] | None:
     """Compare two structures.
 
     Returns:
@@ -323,7 +321,7 @@ def _work(first: Atoms, second: Atoms) -> tuple[str, float, float, int, float] |
     change = float(second.calc.results["energy"] - first.calc.results["energy"])
     if abs(strain).max() < 1e-6:
         return ("energy", change / n_atoms, work / n_atoms, n_atoms, volume) if known else None
-    stresses = [_tensor(a) for a in (first, second)]
+    stresses = [get_stress_tensor(a) for a in (first, second)]
     # the third order of the displacements is a part of the second, and may hide the strain
     second_order = 0.5 * abs(float(((forces[1] - forces[0]) * moved).sum())) if known else 0.0
     is_hidden = abs(change - work) < second_order * distance / _NEAR_A
@@ -334,7 +332,7 @@ def _work(first: Atoms, second: Atoms) -> tuple[str, float, float, int, float] |
     return "stress", given / n_atoms, (change - work) / n_atoms, n_atoms, volume
 
 
-def _pair_potential(frames: Sequence[Atoms]) -> Iterator[Comparison]:
+def pair_potential(frames: Sequence[Atoms]) -> Iterator[Comparison]:
     """Compare energies and stress with those of a pair potential that is fitted to the forces."""
     labelled = [a for a in frames if len(a) > 1 and "forces" in a.calc.results]
     order = np.random.default_rng(0).permutation(len(labelled))[:_MOST_STRUCTURES]
@@ -356,7 +354,7 @@ def _pair_potential(frames: Sequence[Atoms]) -> Iterator[Comparison]:
     for atoms, p in zip(chosen, pairs, strict=True):
         energy_eV, virial_eV = p.energy_and_virial(weights)
         energies.append([atoms.calc.results["energy"] / len(atoms), energy_eV / len(atoms)])
-        if (stress := _tensor(atoms)) is not None:
+        if (stress := get_stress_tensor(atoms)) is not None:
             stresses.append([stress.ravel(), -virial_eV.ravel() / atoms.get_volume()])
     names = [f"{a.info.get('config_type')} {a.symbols.formula:hill}" for a in chosen]
     kinds = np.unique(names, return_inverse=True)[1]
@@ -374,7 +372,9 @@ def _pair_potential(frames: Sequence[Atoms]) -> Iterator[Comparison]:
     comparison = compare("energy", energies, np.arange(len(chosen)), 10.0 if still else 4.0)
     if not still or comparison.ratio() > 0:
         yield comparison
-    periodic = np.array([k for k, a in enumerate(chosen) if _tensor(a) is not None], dtype=int)
+    periodic = np.array(
+        [k for k, a in enumerate(chosen) if get_stress_tensor(a) is not None], dtype=int
+    )
     if len(periodic):
         yield compare("stress", stresses, periodic, 4.0)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,29 +12,78 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._io.text import PathLike, open_text, plain_file
-from .._messages.limits import ATOM_TYPES, at_most
-from .._messages.remedies import Remedy
-from .._parsing.elements import (
-    _format_formula,
-    _set_isotopes,
+from ..base.checks import ATOM_TYPES, at_most
+from ..base.elements import (
+    ISOTOPES_DA,
     atomic_number,
     element_of_mass,
+    format_formula,
+    ipi_isotopes_Da,
+    set_isotopes,
     spelled,
     symbol,
 )
+from ..base.remedies import Remedy
+from ..base.text import PathLike, lines_of, open_text, plain_file
 from ..errors import QuorumError, warn
 from ..units import LAMMPS_UNITS
-from ._cif import read_cif
-from ._dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
-from ._dpdata import dpdata_format, read_with_dpdata
-from ._pdb import read_pdb
-from ._sublattices import find_sublattices
-from ._training_sets import IS_ML_AB, IS_MTP, read_ml_ab, read_mtp
-from .formats import Unusable
+from .cif import read_cif
+from .dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
+from .formats import STEP, Unusable, found, ipi_quantities, ipi_units
+from .sublattices import find_sublattices
+from .training_sets import IS_ML_AB, IS_MTP, dpdata_format, read_ml_ab, read_mtp, read_with_dpdata
 
-if TYPE_CHECKING:  # some commands do not need ASE
+if TYPE_CHECKING:
     from ase import Atoms
+
+
+# --------------------------------------------------------------------------------------------------
+# PDB files, with what ASE leaves out: i-PI's units and steps, isotopes, a cell for all frames.
+
+_ISOTOPE = re.compile(r"([DT])\d*")  # as the name of an atom
+
+
+def read_pdb(path: PathLike) -> list[Atoms]:
+    """Read all frames; raises `Unusable` for other quantities of i-PI than positions."""
+    from ase.io.proteindatabank import read_proteindatabank
+
+    frames, lines, isotopes = [], list[str](), list[str]()
+    title = cell = ""
+    for line in (*lines_of(path, "a PDB file"), "END"):
+        if line.startswith("TITLE"):
+            title = line
+        elif line.startswith("CRYST1"):  # a cube of 1 Å stands for no cell
+            cell = "" if line[6:33].split() == ["1.000"] * 3 else line
+        elif line.startswith(("ATOM", "HETATM")):
+            match = _ISOTOPE.fullmatch(line[76:78].strip() or line[12:16].strip())
+            isotopes.append(match[1] if match else "")
+            lines.append(f"{line.rstrip():76.76} H\n" if isotopes[-1] in ISOTOPES_DA else line)
+        elif line.startswith("ORIGX"):
+            lines.append(line)
+        elif line.startswith("END") and isotopes:
+            atoms = read_proteindatabank(io.StringIO("".join([cell, *lines])))
+            set_isotopes(atoms, isotopes)
+            if quantities := ipi_quantities(title):
+                length_A, cell_A = ipi_units((("cell", "angstrom"), *quantities), "angstrom")
+                _set_ipi_isotopes(atoms)
+                atoms.positions *= length_A
+                atoms.cell.array *= cell_A
+                if (step := found(STEP, title)) is not None:
+                    atoms.info["step"] = step
+            frames.append(atoms)
+            lines, isotopes = [x for x in lines if x.startswith("ORIGX")][:3], []
+    return frames
+
+
+def _set_ipi_isotopes(atoms: Atoms) -> None:
+    """Give atoms with names such as O18 the masses that they have in i-PI."""
+    names = atoms.arrays["atomtypes"].tolist()
+    if isotopes_Da := ipi_isotopes_Da(names):
+        atoms.set_masses([*map(isotopes_Da.get, names, atoms.get_masses())])
+
+
+# --------------------------------------------------------------------------------------------------
+# Structures in the formats of other programs, with checks of their elements and sites.
 
 _HEAD_CHARACTERS = 1 << 14
 _DATA = re.compile(r"^\s*(\S+\s+\S+\s+xlo\s+xhi|(\S+\s+){3}avec)\b", re.M)  # the box of a data file
@@ -45,7 +95,7 @@ def read_with_ase(
 ) -> list[Atoms]:
     """Read all structures of a file with ASE. It may be compressed, and text in any encoding.
 
-    Training data that ASE does not know are read too: see `_dpdata` and `_training_sets`.
+    Training data that ASE does not know are read too: see `training_sets`.
 
     Args:
         elements: element of each atom type, for files that have only types.
@@ -54,9 +104,9 @@ def read_with_ase(
     Raises:
         QuorumError: ASE cannot read the file, or the elements of its atoms are not known.
     """
-    frames = _read_unchecked(path, elements, units)
+    frames = read_unchecked(path, elements, units)
     for atoms in frames:
-        _check_sites(atoms, path)
+        check_sites(atoms, path)
     return frames
 
 
@@ -67,7 +117,7 @@ def _head_of(path: PathLike) -> str:
     return ""
 
 
-def _options_of(path: PathLike) -> tuple[str, ...]:
+def options_of(path: PathLike) -> tuple[str, ...]:
     """The options of `read_with_ase` that it uses for a file."""
     head, types = _head_of(path), Path(path).rglob("type.raw") if os.path.isdir(path) else ()
     if IS_MTP.search(head) or any(not x.with_name("type_map.raw").exists() for x in types):
@@ -75,7 +125,7 @@ def _options_of(path: PathLike) -> tuple[str, ...]:
     return ("elements", "units") if _DATA.search(head) else ("units",) if _N2P2.search(head) else ()
 
 
-def _read_unchecked(
+def read_unchecked(
     path: PathLike, elements: Sequence[str] | None, units: str | None
 ) -> list[Atoms]:
     """As `read_with_ase`, whatever the occupancies of the sites are."""
@@ -163,7 +213,7 @@ def _read_n2p2(plain: str, path: PathLike, units: str | None) -> list[Atoms]:
     """Read an input.data of n2p2 or RuNNer. It is in the units that its author chose."""
     from ase.io.runner.reader import Units, read_runnerdata
 
-    from ._lengths import CLOSE, usual_distance
+    from .lengths import CLOSE, usual_distance
 
     known = {None: Units.ATOMIC, "atomic": Units.ATOMIC, "metal": Units.ASE}
     if units not in known:
@@ -180,7 +230,7 @@ def _read_n2p2(plain: str, path: PathLike, units: str | None) -> list[Atoms]:
     return frames
 
 
-def _check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
+def check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
     """Raise QuorumError if a site is partly empty, or has several elements unless they `may_mix`.
 
     ASE puts one of the elements there.
@@ -193,7 +243,7 @@ def _check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
             shares = ", ".join(f"{name} {share:g}" for name, share in parts.items())
             advice = Remedy.MIXED_SITES if is_full else "give a cell with its vacancies in place"
             if is_full:
-                shares += f" (the cell is {_format_formula(find_sublattices(atoms).amounts)})"
+                shares += f" (the cell is {format_formula(find_sublattices(atoms).amounts)})"
             raise QuorumError(
                 f"{path}: a site has the occupancy {shares}, expected one element at each site; "
                 f"{advice}"
@@ -215,8 +265,8 @@ def _read_data(
     if elements is not None:
         types = dict(enumerate(map(symbol, elements), 1))
     atoms: Atoms = read_lammps_data(plain, Z_of_type=_numbers(path, types), units=units or "metal")
-    if not _types_and_masses(path)[1]:
-        _set_isotopes(atoms, [str(types[kind]) for kind in atoms.arrays["type"]])
+    if not types_and_masses(path)[1]:
+        set_isotopes(atoms, [str(types[kind]) for kind in atoms.arrays["type"]])
     return atoms
 
 
@@ -226,10 +276,10 @@ def types_of_data(path: PathLike) -> dict[int, str | None]:
     It follows from the label of the type, from a comment behind its mass ("1 92.9 # Nb"), or from
     the mass.
     """
-    return _types_and_masses(path)[0]
+    return types_and_masses(path)[0]
 
 
-def _types_and_masses(path: PathLike) -> tuple[dict[int, str | None], dict[int, float]]:
+def types_and_masses(path: PathLike) -> tuple[dict[int, str | None], dict[int, float]]:
     """`types_of_data`, and the masses in Da that the file has for its types."""
     labels: dict[int, str] = {}
     masses: dict[int, float] = {}

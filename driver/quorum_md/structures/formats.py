@@ -11,9 +11,9 @@ from typing import Any
 
 import numpy as np
 
-from .._io.tables import number
-from .._messages.remedies import Remedy
-from ..arrays import Array
+from ..base.arrays import Array
+from ..base.remedies import Remedy
+from ..base.tables import number
 from ..errors import QuorumError
 from ..units import BOHR_A, IPI_UNITS, LAMMPS_UNITS, ipi_unit
 
@@ -89,7 +89,7 @@ class FrameHeader:
 STATE = frozenset("charge spin total_charge total_spin mult multiplicity spin_multiplicity".split())
 
 
-def shown(line: str | bytes, most: int = 40) -> str:
+def shown(line: str, most: int = 40) -> str:
     """Quote a line in a message."""
     return f"{line.strip()!r:.{most}}"
 
@@ -106,7 +106,7 @@ def _numbers(text: str, count: int, name: str) -> tuple[float, ...]:
     return values
 
 
-def _found(pattern: re.Pattern[str], text: str) -> int | None:
+def found(pattern: re.Pattern[str], text: str) -> int | None:
     match = pattern.search(text)
     return int(match[1]) if match else None
 
@@ -125,7 +125,7 @@ def _found(pattern: re.Pattern[str], text: str) -> int | None:
 
 _CELL = re.compile(r"CELL[(\[{](abcABC|H|GENH)[)\]}]:?((?:\s+[-+.\d][-+.\deE]*){0,9})")
 _OF_IPI = re.compile(r"CELL[(\[{]|\b(?:positions|x_centroid)\{")
-_STEP = re.compile(r"\b(?:S|Times)tep:\s*(\d{1,18})\b")
+STEP = re.compile(r"\b(?:S|Times)tep:\s*(\d{1,18})\b")
 _BEAD = re.compile(r"\bBead:\s*(\d{1,18})")
 _QUANTITY = re.compile(r"(\w+)\{([^}]*)\}")
 _TRAJ = re.compile(r"\bTraj:\s*(\w+)(?=\s|$)")  # a quantity without its unit
@@ -182,7 +182,7 @@ class XyzFormat:
     def __init__(self, units: str | None = None) -> None:
         self._units = units
 
-    def starts_frame(self, line: str | bytes) -> bool:
+    def starts_frame(self, line: str) -> bool:
         """Return whether a line holds only a number: the number of atoms."""
         return line.strip().isdecimal()
 
@@ -199,7 +199,7 @@ class XyzFormat:
             return self._ipi(n_atoms, comment)
         no_cell, aperiodic = (0.0,) * 9, (False,) * 3
         if comment.lstrip().startswith("Atoms. Timestep:"):
-            step = _found(_STEP, comment)
+            step = found(STEP, comment)
             return FrameHeader(n_atoms, step, no_cell, aperiodic, _LAMMPS, lost_cell="LAMMPS")
         if match := _CP2K.match(comment):
             return FrameHeader(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
@@ -223,26 +223,26 @@ class XyzFormat:
         if quantity := _QUANTITY.search(title):
             _check_positions(quantity[1])
         columns = _extxyz_columns(known["properties"]) if "properties" in known else _PLAIN
-        step = _found(_STEP, title)
+        step = found(STEP, title)
         if text := known.get("step", known.get("timestep", "")):
             with suppress(ValueError):  # only frames of a run need a step
                 value = float(text)
                 step = int(value) if value.is_integer() and abs(value) < 2**53 else None
-        bead = _found(_BEAD, title)
+        bead = found(_BEAD, title)
         return FrameHeader(n_atoms, step, cell, pbc, columns, bead=bead, pairs=pairs)
 
     def _ipi(self, n_atoms: int, comment: str) -> FrameHeader:
-        quantities = _ipi_quantities(comment)
+        quantities = ipi_quantities(comment)
         lacks_unit = not any(unit for name, unit in quantities if name != "cell")
         default = "angstrom" if lacks_unit and self._units in LAMMPS_UNITS else "atomic_unit"
-        length_A, cell_A = _ipi_units(quantities, default)
+        length_A, cell_A = ipi_units(quantities, default)
         cell: tuple[float, ...] = (0.0,) * 9
         if match := _CELL.search(comment):
             cell = _cell_of(match[1], match[2], cell_A)
         elif "CELL" in comment:
             raise BadHeader(f"no CELL(abcABC), CELL(H) or CELL(GENH) in {shown(comment, 80)}")
         columns = _CENTROID if "x_centroid" in dict(quantities) else _IPI
-        step, bead, pbc = _found(_STEP, comment), _found(_BEAD, comment), (any(cell),) * 3
+        step, bead, pbc = found(STEP, comment), found(_BEAD, comment), (any(cell),) * 3
         return FrameHeader(
             n_atoms, step, cell, pbc, columns, length_A, bead=bead, _lacks_unit=lacks_unit
         )
@@ -272,14 +272,14 @@ def _cell_of(form: str, text: str, length_A: float) -> tuple[float, ...]:
     return tuple(length_A * v for v in (a, 0.0, 0.0, b * z, b * sine, 0.0, *last))
 
 
-def _ipi_quantities(comment: str) -> tuple[tuple[str, str], ...]:
+def ipi_quantities(comment: str) -> tuple[tuple[str, str], ...]:
     """Name and unit of each quantity in a comment of i-PI; "" for a unit that it leaves out."""
     with_units = [pair for pair in _QUANTITY.findall(comment) if pair[0] != "CELL"]
     return *with_units, *((name, "") for name in _TRAJ.findall(comment))
 
 
 @lru_cache(maxsize=16)
-def _ipi_units(quantities: tuple[tuple[str, str], ...], default: str) -> tuple[float, float]:
+def ipi_units(quantities: tuple[tuple[str, str], ...], default: str) -> tuple[float, float]:
     """Units of the positions and of the cell, in Å."""
     units = {name: unit or default for name, unit in quantities}
     cell = units.pop("cell", default)
@@ -351,10 +351,10 @@ def lost_cell(header: FrameHeader, positions_A: Array, stated: Sequence[float] |
     if stated is None and (header.lost_cell or _fills_a_box(positions_A)):
         reason = f"from {header.lost_cell}" if header.lost_cell else "a crystal or a liquid"
         raise Unusable(f"has no cell, but is {reason}; {Remedy.CELL}")
-    return _stated_cell(() if stated is None else stated)
+    return stated_cell(() if stated is None else stated)
 
 
-def _stated_cell(stated: Sequence[float]) -> Array:
+def stated_cell(stated: Sequence[float]) -> Array:
     """Cell (3, 3) in Å from the numbers of `lost_cell`; raises `QuorumError` if they make none."""
     from ase.cell import Cell
 
@@ -406,7 +406,7 @@ class LammpsFormat:
         self._find = units if callable(units) else lambda: None
         self._units = self._stated = None if callable(units) else units
 
-    def starts_frame(self, line: str | bytes) -> bool:
+    def starts_frame(self, line: str) -> bool:
         """Return whether a line begins a frame: UNITS and TIME may precede the step."""
         return line.startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
 

@@ -7,8 +7,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._parsing.elements import ISOTOPES_DA, atomic_number, mass_Da, symbol
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.elements import ISOTOPES_DA, atomic_number, mass_Da, symbol
 from ..errors import QuorumError
 
 Codes = NDArray[np.int16]

@@ -1,6 +1,7 @@
 """Energies, forces and stress in files of structures, and properties that identify structures."""
 
 import hashlib
+import math
 import re
 from collections.abc import Mapping, MutableSequence, Sequence
 from functools import lru_cache
@@ -11,14 +12,79 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from .._messages.remedies import Remedy
-from ..arrays import VOIGT, Array
+from ..base.arrays import VOIGT, Array
+from ..base.remedies import Remedy
 from ..errors import QuorumError, few, warn
-from ._convergence import CONVERGED_KEY
-from ._statements import convert_lengths, reordered, stated_order
-from ._weights import weighted_label, weights_of
 from .consistency import check_label_units
-from .label_units import STATEMENT, label_unit
+from .dft_steps import CONVERGED_KEY
+from .label_units import STATEMENT, convert_lengths, label_unit, reordered, stated_order
+
+# --------------------------------------------------------------------------------------------------
+# Weights of labels, as files for MACE (``config_energy_weight``) and NEP (``weight``) have them.
+#
+# A weight of 0 says that a structure lacks this label: its numbers only fill the place.
+
+_KEY = re.compile(r"(?:config_)?(?:(energy|force|stress|virial)s?_)?weight", re.IGNORECASE)
+
+
+class LabelWeights(NamedTuple):
+    """Factors on the squared errors of a structure's labels."""
+
+    energy: float = 1.0
+    forces: float = 1.0
+    stress: float = 1.0
+    virial: float = 1.0
+
+
+@lru_cache(maxsize=4096)
+def weighted_label(key: str) -> str | None:
+    """Label whose weight a key of ``info`` is: "" for all labels, None if it is no weight."""
+    match = _KEY.fullmatch(key)
+    return None if match is None else (match[1] or "").lower()
+
+
+def weights_of(atoms: Atoms, where: str = "fit") -> LabelWeights:
+    """Weights of a structure's labels, each times that of the whole structure.
+
+    Stress and virial have the same weight unless the structure states both.
+    """
+    stated: dict[str, float] = {}
+    for key, value in atoms.info.items():
+        if (label := weighted_label(str(key))) is None:
+            continue
+        try:
+            stated[label] = float(value)
+        except (TypeError, ValueError):
+            stated[label] = math.nan
+        if not 0 <= stated[label] < math.inf:
+            raise QuorumError(f"{where}: {key}: got {value}, expected 0 or more; correct it")
+    stress = stated.get("stress", stated.get("virial", 1.0))
+    own = stated.get("energy", 1.0), stated.get("force", 1.0), stress, stated.get("virial", stress)
+    return LabelWeights(*(stated.get("", 1.0) * weight for weight in own))
+
+
+def fitted_weights(atoms: Atoms) -> tuple[float, float, float]:
+    """Weights of energy, forces and stress, which may have been computed from a virial."""
+    energy, forces, stress, virial = weights_of(atoms)
+    keys = " ".join(str(key).lower() for key in atoms.info if weighted_label(str(key)) is None)
+    is_of_virial = virial > 0 and "virial" in keys and ("stress" not in keys or stress == 0)
+    return energy, forces, virial if is_of_virial else stress
+
+
+def without_placeholders(atoms: Atoms) -> Atoms:
+    """The structure, or a copy of it without the results that have the weight 0."""
+    weights = zip(("energy", "forces", "stress"), fitted_weights(atoms), strict=True)
+    absent = {name for name, weight in weights if weight == 0}
+    if atoms.calc is None or not absent:
+        return atoms
+    results = {name: x for name, x in atoms.calc.results.items() if name not in absent}
+    atoms = atoms.copy()
+    atoms.calc = SinglePointCalculator(atoms, **results)
+    return atoms
+
+
+# --------------------------------------------------------------------------------------------------
+# Energies, forces and stress in files of structures, and properties that identify structures.
 
 # --- Labels ---------------------------------------------------------------------------------------
 
@@ -57,7 +123,7 @@ def take_results(
     """
     given = {key: name for key, name in ((energy_key, "energy"), (forces_key, "forces")) if key}
     units: dict[str, str] = {}
-    indices = _keep_usable(frames, path, needs_energy)
+    indices = keep_usable(frames, path, needs_energy)
     try:
         numbers = [_numbers(atoms, given, units) for atoms in frames]
     except QuorumError as error:
@@ -118,7 +184,7 @@ def _is_of_cp2k(frames: Sequence[Atoms], path: str | Path) -> bool:
     return Path(path).match("*-pos-*.xyz*") or any({"i", "E"} <= {*a.info} for a in frames)
 
 
-def _keep_usable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:
+def keep_usable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:
     """Prepare the structures of a file for any fit: `_remove_unusable`, and lengths in Å."""
     indices = _remove_unusable(frames, path, needs_energy)
     for atoms in frames:
@@ -149,7 +215,7 @@ def _remove_unusable(frames: Sequence[Atoms], path: str | Path, needs_energy: bo
     return kept
 
 
-def _has_energy(atoms: Atoms) -> bool:
+def has_energy(atoms: Atoms) -> bool:
     """Return whether a structure has an energy under any name that `take_results` knows."""
     results = atoms.calc.results if atoms.calc is not None else {}
     named = ((_parse(key), value) for key, value in (atoms.info | results).items())

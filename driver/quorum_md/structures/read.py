@@ -11,15 +11,15 @@ from ase import Atoms
 from ase.calculators.calculator import all_properties
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from .._io.text import PathLike
-from .._messages.remedies import IN_THE_FILE, worded
-from .._parsing.elements import symbols
-from ..arrays import VOIGT
+from ..base.arrays import VOIGT
+from ..base.elements import symbols
+from ..base.remedies import IN_THE_FILE, worded
+from ..base.text import PathLike
 from ..errors import QuorumError, warn
 from ..units import LAMMPS_UNITS
-from ._masses import Masses
-from .foreign import _check_sites, _read_unchecked
+from .foreign import check_sites, read_unchecked
 from .formats import Unusable, value_of
+from .masses import Masses
 from .scan import RawFrame, frame_format
 from .trajectory import FrameReader, Trajectory
 
@@ -51,29 +51,29 @@ def _structures(trajectory: Trajectory, index: str) -> list[Atoms]:
     return structures
 
 
-def _read_without_options(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
+def read_without_options(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     """Like `read_frames`, where the user has no options for elements, units or cell."""
     with worded(IN_THE_FILE):
         return read_frames(path, index, **stated)
 
 
-def _read_as_written(path: PathLike, index: str) -> list[Atoms]:
-    """Like `_read_without_options`, for a caller that knows what a missing cell means."""
+def read_as_written(path: PathLike, index: str) -> list[Atoms]:
+    """Like `read_without_options`, for a caller that knows what a missing cell means."""
     trajectory = Trajectory(path)
     trajectory._asks_for_cell = False
     with worded(IN_THE_FILE):
         return _structures(trajectory, index)
 
 
-def _read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
-    """Like `_read_as_written`. With `may_mix`, a site that elements share gets one of them."""
+def read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
+    """Like `read_as_written`. With `may_mix`, a site that elements share gets one of them."""
     if not may_mix or not Path(path).is_file() or frame_format(path):
-        frames = _read_as_written(path, index)
+        frames = read_as_written(path, index)
     else:
         with worded(IN_THE_FILE):
-            frames = _chosen(_read_unchecked(path, None, None), index, path)
+            frames = _chosen(read_unchecked(path, None, None), index, path)
     for atoms in frames:
-        _check_sites(atoms, path, may_mix)
+        check_sites(atoms, path, may_mix)
     return frames
 
 

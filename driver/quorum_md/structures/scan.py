@@ -9,11 +9,11 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
-from .._io.text import PathLike, encoding_of, lines_of, open_bytes
+from ..base.text import PathLike, encoding_of, lines_of, open_bytes
 from ..errors import QuorumError
-from ._dft_outputs import is_cp2k_folder
-from ._dpdata import dpdata_format
+from .dft_outputs import is_cp2k_folder
 from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown
+from .training_sets import dpdata_format
 
 REPAIR = "the file is damaged there, repair or cut it"
 _CUT_SHORT = "the last frame is cut short and was left out"

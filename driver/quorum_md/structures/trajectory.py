@@ -3,9 +3,12 @@
 Incomplete frames of killed runs are skipped with a note.
 """
 
+from __future__ import annotations
+
 import heapq
 import io
 import os
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from copy import copy
 from functools import cached_property
@@ -15,22 +18,23 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._io.tables import PathLike, in_order
-from .._messages.remedies import Remedy
-from .._parsing.elements import _ipi_isotopes_Da, element_of_mass, spelled
-from ..arrays import Array, Integers
-from ..errors import QuorumError, progress
-from ._dft_outputs import has_result
-from ._masses import Masses
-from ._stated import VACUUM, Stated
-from .beside import DumpFacts, _search_folder
+from ..base.arrays import Array, Integers
+from ..base.elements import element_of_mass, ipi_isotopes_Da, spelled
+from ..base.remedies import Remedy
+from ..base.tables import PathLike, in_order
+from ..errors import QuorumError, progress, warn
+from .beside import DumpFacts, search_folder
+from .dft_outputs import has_result
 from .foreign import read_with_ase
 from .formats import FrameHeader, Unusable, lost_cell
 from .frames import Codes, Frames, frames_of, join
+from .masses import Masses
 from .scan import REPAIR, RawFrame, frame_format, scan
+from .stated import VACUUM, Stated
 
-if TYPE_CHECKING:  # some commands do not need ASE
+if TYPE_CHECKING:
     from ase import Atoms
+
 
 CHUNK_BYTES = 1 << 24  # text read at a time; numpy needs several times this memory
 _FIRST_BYTES = 1 << 20
@@ -47,7 +51,7 @@ class _FrameOfPart(RawFrame):
 
     path: str
 
-    def __new__(cls, frame: RawFrame, path: str) -> "_FrameOfPart":
+    def __new__(cls, frame: RawFrame, path: str) -> _FrameOfPart:
         own = super().__new__(cls, *frame)
         own.path = path
         return own
@@ -100,7 +104,7 @@ class Trajectory:
         self._has_run = False
         self._facts_of_run: DumpFacts | None = None
 
-    def _with_run(self, facts: DumpFacts | None) -> "Trajectory":
+    def _with_run(self, facts: DumpFacts | None) -> Trajectory:
         """This trajectory with the facts of its run's log, which replace those of its folder.
 
         A record or the log of a restart has none. Then only files that name this dump count.
@@ -114,23 +118,23 @@ class Trajectory:
     def _find_facts(self) -> tuple[DumpFacts, Masses]:
         if self._facts_of_run:
             return self._facts_of_run, Masses()
-        return _search_folder(self.path, may_guess=not self._has_run)
+        return search_folder(self.path, may_guess=not self._has_run)
 
-    def _with_places(self, places: Sequence[range]) -> "Trajectory":
+    def _with_places(self, places: Sequence[range]) -> Trajectory:
         """This trajectory with only the frames at some places in its file, in rising order."""
         other = copy(self)
         other._places = places
         other._first = None
         return other
 
-    def _with_steps(self, steps: Integers) -> "Trajectory":
+    def _with_steps(self, steps: Integers) -> Trajectory:
         """This trajectory with only the frames at some steps."""
         other = copy(self)
         other._steps = frozenset(steps.tolist())
         other._first = None
         return other
 
-    def _with_masses(self, masses: Masses) -> "Trajectory":
+    def _with_masses(self, masses: Masses) -> Trajectory:
         """This trajectory with the masses of its run, which count unless it has its own."""
         if not masses:
             return self
@@ -221,7 +225,7 @@ class Trajectory:
             self.note(f"{' and '.join(known)} are from {facts.source}")
         return facts
 
-    def _images(self) -> "list[Atoms]":
+    def _images(self) -> list[Atoms]:
         """Read all structures with ASE, and apply the options."""
         images = read_with_ase(self.path, self.elements, self.units)
         if not images:
@@ -346,7 +350,7 @@ class FrameReader:
             if not facts.elements or named >= {*self.elements}:  # else it is of another material
                 masses = masses.over(beside)
         elif headers[0].bead is not None:  # written by i-PI
-            isotopes_Da = _ipi_isotopes_Da(self.elements)
+            isotopes_Da = ipi_isotopes_Da(self.elements)
             masses = masses.over(Masses("i-PI's names of isotopes", of_elements=isotopes_Da))
         return masses.given_to(frames, types, self.trajectory.note), table
 
@@ -494,3 +498,38 @@ class FrameReader:
                 "stated (--stride, in Python every=…)"
             )
         return np.array(steps, dtype=np.int64)
+
+
+# --------------------------------------------------------------------------------------------------
+# Trajectories that lie in many files: one for each frame, or one for each restart.
+
+
+def join_files(files: Sequence[Trajectory]) -> list[Trajectory]:
+    """Return one trajectory for each bead, whose files are ordered by their first steps."""
+    beads: dict[int, dict[int, Trajectory]] = defaultdict(dict)
+    for file in files:
+        is_empty = os.path.isfile(file.path) and not os.path.getsize(file.path)
+        is_text = not is_empty and frame_format(file.path)
+        frame = next(file.scan(), None) if is_text else None
+        if frame is None and (is_text or is_empty):
+            warn(f"{file.path}: holds no complete frame, and is left out")
+            continue
+        if frame is None or frame.header.step is None:
+            raise QuorumError(
+                f"--trajectory: got {len(files)} files, but {file.path} states no step to order "
+                "them by; join them into one, or for beads give i-PI's --input"
+            )
+        other = beads[frame.header.bead or 0].setdefault(frame.header.step, file)
+        if other is not file:
+            raise QuorumError(
+                f"--trajectory: {other.path} and {file.path} both begin at step "
+                f"{frame.header.step}, expected parts of one run; give one of them, or a "
+                "--trajectory for each run"
+            )
+    joined = []
+    for _, by_step in sorted(beads.items()):
+        whole = copy(by_step[min(by_step)])
+        whole._parts = [by_step[step] for step in sorted(by_step)]
+        whole._first = None
+        joined.append(whole)
+    return joined

@@ -29,13 +29,13 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers, chemical_symbols
 
-from .._io.files import read_json, write_json
-from ..arrays import Array, Integers
+from ..base.arrays import Array, Integers
+from ..base.files import read_json, write_json
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze, near_rows
 from ..models.load import load_potential, load_quietly
 from ..units import BOLTZMANN_EV_K
-from ._learned import CALL_WORK, Engine, LearnedSwaps
+from .learned import CALL_WORK, Engine, LearnedSwaps
 
 __all__ = ["CanonicalSwap", "Flip", "Move", "NeighborSwap", "PairCount", "SwapMonteCarlo"]
 
@@ -57,7 +57,7 @@ def log_largest(s: float) -> float:
     return max(-4.0, min(0.0, 1.5 - s))
 
 
-def _count_work(energies: LocalEnergies, change: Change) -> float:
+def count_work(energies: LocalEnergies, change: Change) -> float:
     """Work of the evaluation of a change, in energies of single atoms."""
     return CALL_WORK + len(energies._touched(change) if energies.local else energies.numbers)
 
@@ -461,7 +461,7 @@ class SwapMonteCarlo:
         energies.learn(energies.missing(self._proposed))
         difference_eV = energies.driving_difference_eV(self._proposed)
         assert difference_eV is not None
-        return difference_eV, _count_work(energies, self._proposed)
+        return difference_eV, count_work(energies, self._proposed)
 
     def _conclude_chain(self, is_accepted: bool, swaps: list[list[int]]) -> None:
         assert self._species is not None
@@ -514,7 +514,7 @@ class SwapMonteCarlo:
         if drawn[k][3] >= exp(log_largest(s)):
             return False
         if self._learned is not None:
-            self._work += _count_work(self.energies, trial.change)
+            self._work += count_work(self.energies, trial.change)
         difference = self.energies.driving_difference_eV(trial.change)
         if difference is None:
             self._look_ahead(drawn[k:])

@@ -2,11 +2,11 @@
 
 The energy is linear in that layer: δU = δw·h, with h the hidden units summed over the atoms. To
 first order a target is then a linear condition on δw, whose coefficients come from frames of
-finished runs (`_responses`). Of all δw that meet the conditions, the one that changes the forces
-least is taken (`_least_change`). Transitions are confirmed, and corrected, by new runs.
+finished runs (`responses`). Of all δw that meet the conditions, the one that changes the forces
+least is taken (`least_change`). Transitions are confirmed, and corrected, by new runs.
 """
 
-from ._results import ForceChange, Tuned, Tuning
-from ._workflow import tune
+from .results import ForceChange, Tuned, Tuning
+from .workflow import tune
 
 __all__ = ["ForceChange", "Tuned", "Tuning", "tune"]

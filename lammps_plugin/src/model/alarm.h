@@ -1,4 +1,4 @@
-// The rule that says when a run extrapolates with the built-in potential. quorum_md.models._alarm
+// The rule that says when a run extrapolates with the built-in potential. quorum_md.models.alarm
 // has the same rule, and explains it: change both.
 
 #pragma once

@@ -1,4 +1,4 @@
-// The range of a potential's training data, in the words that quorum_md.models._data_range explains.
+// The range of a potential's training data, in the words that quorum_md.models.data_range explains.
 
 #pragma once
 

@@ -1,6 +1,6 @@
 // The Coulomb energy of a model with a charge for each element, shared with LAMMPS's kspace_style.
 //
-// Two charges have the energy q q' φ(r), with the softened 1/r of quorum_md.models._ewald. kspace
+// Two charges have the energy q q' φ(r), with the softened 1/r of quorum_md.models.ewald. kspace
 // gives erf(g r)/r of it. The rest is added here; it has no pole, and is tabulated against r².
 
 #pragma once

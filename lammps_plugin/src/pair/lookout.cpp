@@ -92,7 +92,7 @@ void Lookout::look(const NeighList &list, const std::vector<int> &numbers,
   has_warned_ = true;
 }
 
-// quorum_md.runs._departures reads these lines: their words are a file format, and must not change.
+// quorum_md.runs.departures reads these lines: their words are a file format, and must not change.
 void Lookout::write_log(const std::string &text)
 {
   if (comm->me != 0 || !logfile) return;

@@ -1,7 +1,7 @@
 // The alarm of pair_style quorum: it warns or stops when dynamics extrapolates.
 //
 // The screen gets one warning. The log also gets a line for every run that is outside, and one when
-// it is back, which quorum_md.runs._departures reads.
+// it is back, which quorum_md.runs.departures reads.
 
 #pragma once
 

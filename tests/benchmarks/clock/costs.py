@@ -15,11 +15,11 @@ import numpy as np
 from rounds import Rounds, pretend_ranks, watch_rounds
 
 from quorum_md import cli
-from quorum_md._from_potential.surrogate import SurrogateLoop
-from quorum_md._material.box import FilledBox
-from quorum_md._processes.team import Team
-from quorum_md.cli import _phases
-from quorum_md.phases._execution import preparation, workflow
+from quorum_md.base.team import Team
+from quorum_md.cli import phases
+from quorum_md.lammps.box import FilledBox
+from quorum_md.learning.surrogate.loop import SurrogateLoop
+from quorum_md.phases.execution import preparation, workflow
 
 
 class Piece(NamedTuple):
@@ -106,7 +106,7 @@ class Meter:
         self.costs.shared.append((self._parts[-1], [piece for _, piece in done]))
         return [result for result, _ in done]
 
-    def run_job(self, flow: Any, job: Any, inner: Any = workflow._Workflow._run_job) -> bool:
+    def run_job(self, flow: Any, job: Any, inner: Any = workflow.Workflow._run_job) -> bool:
         cost = job.steps * flow.contexts[job.phase].store.phase.n_atoms
         result, self._jobs[job] = self.measure(cost, lambda: inner(flow, job))
         return result
@@ -142,8 +142,8 @@ def measure_costs(path: Path, n_ranks: int, is_divisible: bool = True) -> Costs:
         (preparation, "check", "checks"),
         (SurrogateLoop, "_label", "labels"),
         (SurrogateLoop, "_fit_round", "fit"),
-        (_phases, "_keep_so_far", "interim"),
-        (_phases, "_show", "report"),
+        (phases, "_keep_so_far", "interim"),
+        (phases, "_show", "report"),
     ]
     with ExitStack() as stack:
         for owner, name, part in parts:
@@ -151,7 +151,7 @@ def measure_costs(path: Path, n_ranks: int, is_divisible: bool = True) -> Costs:
         stack.enter_context(patch.object(Team, "share", lambda *x, **y: meter.share(*x, **y)))
         stack.enter_context(patch.object(FilledBox, "_do", lambda *x: meter.do(*x)))
         stack.enter_context(
-            patch.object(workflow._Workflow, "_run_job", lambda *x: meter.run_job(*x))
+            patch.object(workflow.Workflow, "_run_job", lambda *x: meter.run_job(*x))
         )
         stack.enter_context(pretend_ranks(n_ranks, is_divisible))
         meter.costs.rounds = stack.enter_context(watch_rounds(meter.note_round))

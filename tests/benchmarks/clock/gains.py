@@ -12,9 +12,11 @@ from pathlib import Path
 import numpy as np
 from real import is_timed, read_clock_s, start_timed_ranks, wait_for_all
 
-from quorum_md._material.box import FilledBox, Frame
-from quorum_md._processes.mpi import run_on_all
-from quorum_md.phases._inner import prepare_search, read_fitted_diagram, read_phases
+from quorum_md.base.mpi import run_on_all
+from quorum_md.lammps.box import FilledBox, Frame
+from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram
+from quorum_md.phases.search.by_potential import prepare_search
+from quorum_md.phases.system.input import read_phases
 
 SIZES = 1, 2, 4, 8, 12, 16
 N_STEPS = 4  # in each of two frames of a phase

@@ -12,7 +12,7 @@ import numpy as np
 from costs import Costs, Piece
 from rounds import Rounds, Steps
 
-from quorum_md._processes.groups import dealt, estimate_gain, list_layouts
+from quorum_md.base.rank_groups import dealt, estimate_gain, list_layouts
 
 # of a step of SNAP in 200 to 256 atoms, by the ranks that share them; from gains.py
 GAINS = {1: 1.0, 2: 1.9, 4: 3.7, 8: 6.5, 12: 9.1, 16: 10.1}

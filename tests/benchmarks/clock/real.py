@@ -15,9 +15,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from quorum_md._processes import groups, team
-from quorum_md._processes.native import need_compiler
-from quorum_md._processes.programs import environment
+from quorum_md.base import rank_groups, team
+from quorum_md.base.native import need_compiler
+from quorum_md.base.programs import environment
 
 LIBRARY = "critical_path.so"
 # MPICH then gives up its core while it waits
@@ -48,7 +48,7 @@ def read_clock_s() -> float:
     return read()
 
 
-def wait_for_all(world, limit_s=math.inf, wait=groups.wait_for_all) -> bool:
+def wait_for_all(world, limit_s=math.inf, wait=rank_groups.wait_for_all) -> bool:
     """Wait as the product does, with the clock at rest."""
     clock_s = read_clock_s()
     has_met = wait(world, limit_s)
@@ -58,7 +58,7 @@ def wait_for_all(world, limit_s=math.inf, wait=groups.wait_for_all) -> bool:
 
 def run_timed(costs_path: str, words: list[str]) -> int:
     """Run the command, and compare its time with that which model.py gives for its rounds."""
-    groups.wait_for_all = team.wait_for_all = wait_for_all
+    rank_groups.wait_for_all = team.wait_for_all = wait_for_all
     from costs import Costs
     from model import Setting, describe, time_run_s
     from rounds import watch_rounds

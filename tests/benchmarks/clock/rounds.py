@@ -8,15 +8,15 @@ from statistics import fmean
 from typing import Any
 from unittest.mock import patch
 
-from quorum_md._material.potential import ForceField
-from quorum_md._processes import groups
-from quorum_md.phases._blocks.store import PAIR_TRIAL
-from quorum_md.phases._execution import preparation
-from quorum_md.phases._execution.cost import STEP_S
-from quorum_md.phases._execution.workflow import _Workflow
-from quorum_md.phases._sampling.link_run import LINK
-from quorum_md.phases._search import by_potential
-from quorum_md.phases._system.input import has_surrogate
+from quorum_md.base import rank_groups
+from quorum_md.lammps.potential import ForceField
+from quorum_md.phases.blocks.store import PAIR_TRIAL
+from quorum_md.phases.execution import preparation
+from quorum_md.phases.execution.cost import STEP_S
+from quorum_md.phases.execution.workflow import Workflow
+from quorum_md.phases.sampling.link_run import LINK
+from quorum_md.phases.search import by_potential
+from quorum_md.phases.system.input import has_surrogate
 
 RANKS_OF_NODE = 128
 Steps = tuple[str, int]  # the kind of the steps of a job, and their number times its atoms
@@ -33,7 +33,7 @@ class Rounds:
     n_interim: int = 0  # reports before the last
 
 
-def name_steps(flow: _Workflow, job: Any) -> str:
+def name_steps(flow: Workflow, job: Any) -> str:
     """Return the kind of the steps of a job; "" for a link."""
     phase = flow.contexts[job.phase].store.phase
     if has_surrogate(flow.system.file) and (job.kind == LINK or job.member is not None):
@@ -48,7 +48,7 @@ def name_steps(flow: _Workflow, job: Any) -> str:
     return "swaps" if has_swaps else "plain"
 
 
-def count_steps(flow: _Workflow, job: Any) -> Steps:
+def count_steps(flow: Workflow, job: Any) -> Steps:
     """Return the steps that a job has made. They are fewer than planned if its phase changes."""
     store = flow.contexts[job.phase].store
     store.relist(job.kind, job.state)
@@ -63,11 +63,11 @@ def count_steps(flow: _Workflow, job: Any) -> Steps:
 def watch_rounds(after_round: Callable[[dict[Any, Steps]], None] = len) -> Iterator[Rounds]:
     """Note the rounds of the runs within a block, on the first rank."""
     rounds = Rounds()
-    run_round = _Workflow._run_round
-    deal = _Workflow._deal
+    run_round = Workflow._run_round
+    deal = Workflow._deal
     check = preparation.check
 
-    def run_and_note(flow: _Workflow, hands: Any) -> bool:
+    def run_and_note(flow: Workflow, hands: Any) -> bool:
         result = run_round(flow, hands)
         if flow.world.rank == 0:
             steps = {job: count_steps(flow, job) for hand in hands for job in hand}
@@ -76,7 +76,7 @@ def watch_rounds(after_round: Callable[[dict[Any, Steps]], None] = len) -> Itera
             after_round(steps)
         return result
 
-    def deal_and_time(flow: _Workflow, *arguments: Any) -> Any:
+    def deal_and_time(flow: Workflow, *arguments: Any) -> Any:
         report = flow._after_pass
 
         def report_and_count(diagram: Any) -> None:
@@ -101,7 +101,7 @@ def watch_rounds(after_round: Callable[[dict[Any, Steps]], None] = len) -> Itera
         return facts
 
     with (
-        patch.multiple(_Workflow, _run_round=run_and_note, _deal=deal_and_time),
+        patch.multiple(Workflow, _run_round=run_and_note, _deal=deal_and_time),
         patch.object(preparation, "check", check_and_note),
     ):
         yield rounds
@@ -113,7 +113,7 @@ def pretend_ranks(n_ranks: int, is_divisible: bool) -> Iterator[None]:
     ranks = range(n_ranks)
     machines = [ranks[k : k + RANKS_OF_NODE] for k in ranks[::RANKS_OF_NODE]]
 
-    def run_all(flow: _Workflow, hands: Any) -> bool:
+    def run_all(flow: Workflow, hands: Any) -> bool:
         finished = True
         for hand in hands:
             flow._awaits_plan = False
@@ -121,9 +121,9 @@ def pretend_ranks(n_ranks: int, is_divisible: bool) -> Iterator[None]:
         return finished
 
     with (
-        patch.object(groups, "list_machines", lambda _: machines),
+        patch.object(rank_groups, "list_machines", lambda _: machines),
         patch.object(ForceField, "is_divisible", is_divisible),
         patch.object(by_potential, "FEWEST_CRYSTALS", n_ranks * by_potential.FEWEST_CRYSTALS),
-        patch.object(_Workflow, "_run_round", run_all),
+        patch.object(Workflow, "_run_round", run_all),
     ):
         yield

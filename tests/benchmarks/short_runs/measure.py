@@ -4,7 +4,7 @@ Each input in `tuning` and `held_out` is run once at length, and four more times
 other seeds; FOLDER keeps these runs (20 minutes of one core). Windows of them are written as logs,
 with and without the columns that show how atoms move, and are averaged. The truth is the mean of
 the long run without the window. *Wrong* means more than 3 errors from it, its own error included.
-The limits of runs/_relaxation.py were chosen on the systems of `tuning` alone.
+The limits of runs/relaxation.py were chosen on the systems of `tuning` alone.
 """
 
 import os

@@ -25,7 +25,7 @@ For a centre i of element Z_i and its neighbours j at r_ij = d u inside the cuto
    to each atom of a pair, switched off smoothly between two fractions of the sum of the covalent
    radii (`repulsion`), so that atoms never fall into each other where there are no data. A fit
    lets it end sooner if its data have closer atoms;
-7. in the total energy of member k, a remainder r_k·∂V/∂θ with all weights θ (`_posterior`). It
+7. in the total energy of member k, a remainder r_k·∂V/∂θ with all weights θ (`posterior`). It
    takes one backward pass for all members, and is not resolved by atoms.
 
 Units: eV, Å. Orders of the file's tensors: lm = l² + l + m; channel a n at a·n_radial + n − 1;
@@ -48,9 +48,9 @@ from metatomic.torch import (
 )
 
 from ...units import COULOMB_EV_A
-from .._built_in import REMAINDER_FORMAT, REMAINDERS, TUNED_REMAINDER_FORMAT
-from .._weight_layout import distinct_features
-from ._weight_gradient import weight_gradient
+from ..built_in import REMAINDER_FORMAT, REMAINDERS, TUNED_REMAINDER_FORMAT
+from ..weight_layout import distinct_features
+from .remainder_gradient import weight_gradient
 
 # --- Radial and angular basis ---------------------------------------------------------------------
 
@@ -166,7 +166,7 @@ def energy_map(
     return TensorMap(keys, [block])
 
 
-def _needs_remainders(outputs: Dict[str, ModelOutput]) -> bool:
+def needs_remainders(outputs: Dict[str, ModelOutput]) -> bool:
     """True if outputs ask for the members' energies of whole systems."""
     found = "quorum::remainders" in outputs
     for name in ["energy_ensemble", "energy_uncertainty"]:
@@ -174,7 +174,7 @@ def _needs_remainders(outputs: Dict[str, ModelOutput]) -> bool:
     return found
 
 
-def _remainder_output(is_offered: bool) -> dict[str, ModelOutput]:
+def remainder_output(is_offered: bool) -> dict[str, ModelOutput]:
     """The entry of a model's capabilities that offers its remainders; none unless it has some."""
     return {REMAINDERS: ModelOutput(unit="eV", sample_kind="system")} if is_offered else {}
 
@@ -460,7 +460,7 @@ class DensityPotential(torch.nn.Module):
         vectors, row, neighbors, species, owner, atom = edges
         features, core = self.atomic(vectors, row, neighbors, species)
         remainders = core.new_zeros([1, 1])
-        if self.remainder_format > 0 and _needs_remainders(outputs):
+        if self.remainder_format > 0 and needs_remainders(outputs):
             remainders = self._remainders_eV(edges, features, len(systems))
         hidden = self.net.hidden(features, self.net.weight_1, self.net.bias_1, species)
 
@@ -509,7 +509,7 @@ def export(
         names += ["energy_ensemble", "energy_uncertainty"]
     capabilities = ModelCapabilities(
         outputs={n: ModelOutput(unit="eV", sample_kind="atom") for n in names}
-        | _remainder_output(potential.remainder_format > 0),
+        | remainder_output(potential.remainder_format > 0),
         atomic_types=[int(t) for t in atomic_types],
         interaction_range=potential.cutoff_A,
         length_unit="angstrom",

@@ -2,7 +2,7 @@
 
 The file computes all of its energy, so that it is right in every engine that gives it whole
 structures. The kernel and the pair style read the charges, and have quicker sums of their own.
-`quorum_md.models._ewald` defines the energy.
+`quorum_md.models.ewald` defines the energy.
 """
 
 import math
@@ -14,8 +14,8 @@ from metatensor.torch import Labels, TensorMap
 from metatomic.torch import AtomisticModel, ModelMetadata, ModelOutput, NeighborListOptions, System
 
 from ...units import COULOMB_EV_A
-from .._built_in import CHARGED_FORMAT
-from .._ewald import DECAY
+from ..built_in import CHARGED_FORMAT
+from ..ewald import DECAY
 from . import DensityPotential, energy_map, export
 
 

@@ -17,12 +17,12 @@ import torch
 from ase import Atoms
 from ase.data import covalent_radii
 
-from ..._messages.remedies import Remedy
-from ...arrays import Array, Integers
+from ...base.arrays import Array, Integers
+from ...base.remedies import Remedy
 from ...errors import QuorumError, warn
 from ...neighbours import NeighborList, periodic_box
-from ...structures._weights import fitted_weights
 from ...structures.consistency import check_label_units
+from ...structures.labels import fitted_weights
 from ..compiled import call, kernel_code
 from ..potential import check_cell
 from . import REPULSION_OUTER, DensityNet, environments, repulsion, repulsion_tables
@@ -99,7 +99,7 @@ def atomic_references(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> A
     return np.linalg.lstsq(counts / n[:, None], energies / n, rcond=1e-8)[0]
 
 
-def _closest(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> Array:
+def measure_closest_distances(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> Array:
     """(n, S) least distance of each element from any atom in each frame, in sums of their covalent
     radii; at most 1."""
     result = np.ones((len(frames), len(atomic_types)))
@@ -115,8 +115,8 @@ def _closest(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> Array:
     return result
 
 
-def _repulsion_reach(closest: Array) -> list[float]:
-    """End of the repulsion of each element in covalent radii, from `_closest` of the data."""
+def repulsion_reach(closest: Array) -> list[float]:
+    """End of the repulsion of each element in covalent radii, by its closest distances."""
     reach = np.clip(_CLEARANCE * closest.min(axis=0), _LEAST_REACH, REPULSION_OUTER)
     return reach.round(3).tolist()
 

@@ -22,8 +22,8 @@ from concurrent.futures import Executor
 import numpy as np
 import torch
 
-from ...arrays import Array, Integers
 from ...averages.reliability import same_composition
+from ...base.arrays import Array, Integers
 from .batches import TrainingBatch
 from .training import Trainee
 
@@ -36,7 +36,7 @@ SPREAD_MIN = 0.01  # least spread, as a part of the rms error
 _STEPS = 200
 
 
-def _atom_features(model: Trainee, batch: TrainingBatch) -> torch.Tensor:
+def atom_features(model: Trainee, batch: TrainingBatch) -> torch.Tensor:
     """(N, P) derivatives of the energies of the atoms with respect to a head's P = H + S weights:
     hidden units, then shifts per element."""
     with torch.no_grad():
@@ -48,7 +48,7 @@ def _atom_features(model: Trainee, batch: TrainingBatch) -> torch.Tensor:
 def energy_features(model: Trainee, batch: TrainingBatch) -> Array:
     """(B, P) derivatives of the energies of the structures with respect to a head's weights. Those
     of the shifts are the numbers of atoms."""
-    return batch.sum(_atom_features(model, batch)).numpy()
+    return batch.sum(atom_features(model, batch)).numpy()
 
 
 def trained_head(model: Trainee) -> Array:

@@ -42,10 +42,9 @@ from metatomic.torch import (
     System,
 )
 
-from ..._io.model_notes import carried
-from ..._messages.checks import expect
-from ..._messages.limits import MEMBERS, at_most
-from ...arrays import Array
+from ...base.arrays import Array
+from ...base.checks import MEMBERS, at_most, expect
+from ...base.model_notes import carried
 from ...errors import QuorumError, warn
 from ...neighbours import Neighbours
 from ..compiled import parameters_of, sizes_of
@@ -54,8 +53,8 @@ from ..metatomic import ALPHA_KEY, MetatomicPotential
 from ..systems import SystemBatch
 from . import REPULSION_OUTER, DensityNet, DensityPotential
 from ._charged import export_with_charges
-from ._property_data import common_unit, declarable, named
-from ._whole_member import whole_member
+from .property_data import common_unit, declarable, named
+from .whole_member import whole_member
 
 # in the metadata: the numbers that a property runs over, and how many members it has
 AXIS_KEY, MEMBERS_KEY = "quorum:axis", "quorum:members"
@@ -219,7 +218,7 @@ def potential_of(path: str | Path) -> tuple[DensityPotential, list[int]]:
     return module.double(), types
 
 
-_SCALE_KEY = "quorum:member_scale"  # in the metadata of a single member, unless it is 1
+SCALE_KEY = "quorum:member_scale"  # in the metadata of a single member, unless it is 1
 # Calibration by energies widens the forces too, and most where the data end: beyond this factor a
 # member may have holes there.
 _WIDENED, _SAFE_SCALE, _LEAST_SCALE = 1.5, 0.2, 0.1
@@ -263,7 +262,7 @@ def single_member(path: str | Path, member: int, scale: float | None = None) -> 
         reach = np.maximum(reach, model.reach or REPULSION_OUTER).tolist()
     potential = DensityPotential(net, *known, *alone, reach=reach)
     metadata = ModelMetadata(name=f"member {member} of {Path(path).name}")
-    metadata.extra = {_SCALE_KEY: f"{scale:g}"} if scale < 1 else {}
+    metadata.extra = {SCALE_KEY: f"{scale:g}"} if scale < 1 else {}
     metadata.extra |= carried(file.metadata.extra)
     return export_with_charges(potential, types, metadata, "float32", file._charges_e)
 
@@ -344,7 +343,7 @@ def fit_property(
         n_atoms = np.array([[len(atoms)] for atoms in frames])
         x, y = x / n_atoms, y / n_atoms
     rng = np.random.default_rng(seed)
-    *heads, errors = _solve(x[:, :n_first], x[:, n_first:], counted, y, n_members, rng)
+    *heads, errors = solve(x[:, :n_first], x[:, n_first:], counted, y, n_members, rng)
     names = f"mtt::{name}", f"mtt::aux::{name}_ensemble"
     declared = declarable(name, unit)
     capabilities = ModelCapabilities(
@@ -447,7 +446,7 @@ def _of_pairs(
     return x[[place[pair] for pair in chosen]], list(chosen.values())
 
 
-def _solve(
+def solve(
     p: Array,
     counts: Array,
     counted: Sequence[str],

@@ -15,23 +15,21 @@ from ase.data import chemical_symbols as _symbols
 from metatomic.torch import AtomisticModel, ModelCapabilities, ModelMetadata, ModelOutput
 from numpy.typing import NDArray
 
-from ..._messages.checks import at_least, expect, one_of
-from ..._messages.limits import FEATURE_NUMBERS, MEMBERS, at_most
-from ..._physics import electric
-from ...arrays import Array, Integers
+from ...base import electric
+from ...base.arrays import Array, Integers
+from ...base.checks import FEATURE_NUMBERS, MEMBERS, at_least, at_most, expect, one_of
 from ...errors import QuorumError, progress, warn
 from ...neighbours import NeighborList, Neighbours
-from ...structures._molecules import whole_molecules
-from ..metatomic import _CHARGES_KEY
+from ...structures.molecules import whole_molecules
+from ..metatomic import CHARGES_KEY
 from ..potential import check_cell
 from ..systems import SystemBatch
 from . import L_MAX
-from . import _property_data as data
-from ._branches import on_one_branch
-from ._centrosymmetric import find_reference_quanta
-from ._property_data import named
-from ._tensor_model import N_RADIAL, Density, Part, TensorModel
-from .properties import MEMBERS_KEY, PropertyFit, _solve
+from . import property_data as data
+from .dipole_branches import find_reference_quanta, on_one_branch
+from .properties import MEMBERS_KEY, PropertyFit, solve
+from .property_data import named
+from .tensor_model import N_RADIAL, Density, Part, TensorModel
 
 _RANKS = {"vector": 1, "tensor": 2, electric.DIPOLE: 1, electric.POLARISABILITY: 2}
 _UNITS = {electric.DIPOLE: "e*angstrom", electric.POLARISABILITY: "angstrom^3"}  # for metatomic
@@ -141,7 +139,7 @@ def fit_tensor(
     )
     extra = {MEMBERS_KEY: str(n_members)}
     if charges_e.any():
-        extra[_CHARGES_KEY] = json.dumps({_symbols[z]: charges_e[z] for z in types})
+        extra[CHARGES_KEY] = json.dumps({_symbols[z]: charges_e[z] for z in types})
     module = TensorModel(density, parts, species, charges_e[types].tolist()).eval()
     model = AtomisticModel(module, ModelMetadata(name=name, extra=extra), capabilities)
     text = f"{name}: in {unit or 'the unit of the file'}; {typical}"
@@ -363,7 +361,7 @@ def _fit_part(
     weights = np.zeros((n_centres * size, 1 + n_members))
     errors = targets
     if np.abs(targets).max() > 1e-12 * np.abs(y).max():
-        mean, deviation, spread, errors = _solve(
+        mean, deviation, spread, errors = solve(
             products, counts, centres, targets, n_members, rng, False
         )
         weights[:, :1] = mean

@@ -10,28 +10,22 @@ from typing import Any
 
 import numpy as np
 
-from ..._io.tables import Column, PathLike, Table, check_finite, match_steps
-from ...arrays import Array
 from ...averages.canonical import barostat_doubt
+from ...base.arrays import Array
+from ...base.tables import Column, PathLike, Table, check_finite, match_steps
 from ...errors import QuorumError, few, warn
-from ...structures.beside import _find_facts, _masses_of
+from ...structures.beside import find_facts, masses_of
 from ...units import LAMMPS_UNITS, thermal_energy_eV
-from .._assembly import add_motions, assemble
-from .._bias_actions import add_biases
-from .._conditions import Trait
-from .._stages import Stages
+from ..assembly import add_motions, assemble
+from ..bias_actions import add_biases
+from ..conditions import Trait
 from ..run import ALLOWED_KT, Run, positive_temperature
-from ._biases import find_biases, find_changing_colvars
-from ._damping import damping_time_fs, damps
-from ._description import describe_sampling
-from ._dumps import find_dump_steps, find_stages
-from ._freedom import add_momenta
-from ._held import add_held_atoms
-from ._swap_counts import with_swaps, with_swaps_in_turn
-from ._temper import Ladders, judge_exchanges
-from ._traits import roles_of, swap_trials, traits_of
-from ._turns import list_swaps, mark_cycles
+from ..steps import Stages
+from .columns import roles_of, swap_trials, traits_of
 from .driving import with_driving_potential
+from .dumps import find_dump_steps, find_stages
+from .fixes import damping_time_fs, damps, describe_sampling, find_biases, find_changing_colvars
+from .held_atoms import add_held_atoms, add_momenta
 from .log import ThermoTable, read_log, read_logs, with_scripts
 from .members import (
     fixes_in_energy,
@@ -42,7 +36,9 @@ from .members import (
     with_members,
 )
 from .script import ALIASES, DRIVING, Script, number_of, unit_of
-from .selection import _LostColumns, select, table_groups
+from .selection import LostColumns, select, table_groups
+from .swaps import list_swaps, mark_cycles, with_swaps, with_swaps_in_turn
+from .temper import Ladders, judge_exchanges
 
 
 def load_run(
@@ -202,7 +198,7 @@ def _run_in(
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),
-        _masses=partial(_masses_of, commands, Path(contents.paths[0]).absolute()),
+        _masses=partial(masses_of, commands, Path(contents.paths[0]).absolute()),
         _stages=Stages(() if exchange else find_stages(tables, log)),
         _dump_steps=find_dump_steps(() if exchange else tables, log),
     )
@@ -226,7 +222,7 @@ def _run_in(
             run, [(replace(run, table=own, steps=x.steps), x.script) for x, own in pairs]
         )
     if any(words[0] in ("create_box", "read_data") for words in commands):
-        run = replace(run, _dump_facts=partial(_find_facts, commands, Path(contents.paths[0])))
+        run = replace(run, _dump_facts=partial(find_facts, commands, Path(contents.paths[0])))
     run = assemble(run, discard, log.returns)
     return run if exchange else add_motions(run, _recover_displacements_A2(parts, run))
 
@@ -279,7 +275,7 @@ def _table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str]) -> Ta
     columns = [Column(name, unit_of(name, log.script), x.copy()) for name, x in values.items()]
     aliases = {**ALIASES, **log.aliases}
     advice = "add {} to thermo_style custom"
-    if any(isinstance(note, _LostColumns) for note in notes):
+    if any(isinstance(note, LostColumns) for note in notes):
         advice += ", or if only some runs have it, choose these by --runs"
     return Table(files, columns, advice, aliases, log.script.models)
 

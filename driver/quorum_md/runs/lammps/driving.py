@@ -7,11 +7,11 @@ from functools import cached_property
 
 import numpy as np
 
-from ...arrays import Array
 from ...averages.ensemble import reference_energies
+from ...base.arrays import Array
 from ...errors import QuorumError
-from .._driving_column import find_driving_column
-from .._member_kind import ONE_DRIVES
+from ..driving_column import find_driving_column
+from ..members import ONE_DRIVES
 from ..run import ALLOWED_KT, Run, rms
 from .log import ThermoTable
 from .members import fixes_in_energy, is_ours, last_digit_eV, shares

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import product
 
-from ..._parsing.lammps_words import words_of
+from ...base.lammps_words import words_of
 from .script import ALIASES, Words
 
 _STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume changes

@@ -16,41 +16,77 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from ..._io.files import read_digests
-from ..._io.tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
-from ..._parsing.lammps_words import words_of
-from ...arrays import Array, Integers
+from ...base.arrays import Array, Integers
+from ...base.files import read_digests
+from ...base.lammps_words import words_of
+from ...base.tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
 from ...errors import QuorumError, warn
-from .. import _departures
-from .._departures import Departure
-from .._member_kind import STATEMENT
+from .. import departures
+from ..departures import Departure
+from ..members import STATEMENT
 from ..run import most_common_stride
-from ._biases import read_plumed_fixes
-from ._groups import SIZE, SIZE_LINE
-from ._steps import counted_steps
+from .fixes import read_plumed_fixes
+from .groups import SIZE, SIZE_LINE
 from .headings import Headings
 from .script import (
-    _AFTER_MOVES,
-    _CHARGES,
-    _FORCE_FIELD,
-    _ON,
-    _SCALED,
-    _SYSTEM,
+    AFTER_MOVES,
+    CHARGES,
+    FORCE_FIELD,
     MODEL,
+    ON,
+    SCALED,
+    SYSTEM,
     Script,
     Words,
     after,
     another_process,
 )
 
+# --------------------------------------------------------------------------------------------------
+# Count the steps of a thermo table that has no column Step.
+
+_CLOCKS = ("Time", "Elapsed", "Elaplong")  # columns that grow in proportion to the step
+
+
+def counted_steps(
+    names: Words, values: Array, first: int | None, interval: int | None, n_steps: int | None
+) -> Array | None:
+    """(n,) steps of the rows, by the commands; None unless the table confirms them.
+
+    LAMMPS prints the `first` step, the multiples of the `interval`, and the last step. `n_steps` is
+    the length of the run; None if it was killed. The number of rows must fit that length, and a
+    column of time must fit the steps. At least one of both must be there.
+    """
+    clocks = [values[:, names.index(name)] for name in _CLOCKS if name in names]
+    if first is None or (n_steps is None and not (clocks and interval)):
+        return None
+    steps = np.array([first])
+    if interval:
+        steps = np.append(steps, (first // interval + np.arange(1, len(values) + 1)) * interval)
+    if n_steps is None:
+        steps = steps[: len(values)]
+    else:
+        steps = np.append(steps[steps < first + n_steps], first + n_steps)
+    if len(steps) != len(values):
+        return None
+    for clock in clocks[:1] if len(steps) > 2 else ():
+        places = np.interp(clock, clock[[0, -1]], steps[[0, -1]])
+        if not np.abs(places - steps).max() < 0.5 * (interval or 1):
+            return None
+    return steps.astype(float)
+
+
+# --------------------------------------------------------------------------------------------------
+# Parse LAMMPS logs with thermo output of any style.
+
 # commands whose echo is kept
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
     "reset_timestep log boundary dump dump_modify undump shell compute_modify region".split()
-).union(_SYSTEM, _FORCE_FIELD)
+).union(SYSTEM, FORCE_FIELD)
 # commands that write a table
-_RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
+RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
 # remains of a damaged row: a number at its start, two at its end, or the zeros of a full disk
 _PART_OF_ROW = re.compile(r"[-+.\s]*\d\S*(?<!%)(\s|$)|.*\s[-+.]*\d\S*\s+[-+.]*\d\S*\s*$|\s*\x00")
 # thermo_modify line multi: "------------ Step  10 ----- CPU = 0.1 (sec) ------", "Name = number …"
@@ -166,7 +202,7 @@ def _count_starts(path: PathLike) -> int:
     return sum(1 for _ in takewhile(_FIRST_CHECKPOINT.search, restarts))
 
 
-def _read_script_of_state(path: PathLike) -> Script:
+def read_script_of_state(path: PathLike) -> Script:
     """The settings of a state of `quorum remd`, from the last start in its log."""
     script, n_starts_left = Script(), _count_starts(path)
     for line in text_lines(path, "LAMMPS"):
@@ -302,17 +338,17 @@ class _Reader:
             self._close()
             self._clear()
             self.commands.append(("LAMMPS",))
-        elif _AFTER_MOVES in line:
-            self.commands.append((_AFTER_MOVES,))
-        elif _CHARGES in line:
-            self.commands.append((_CHARGES,))
+        elif AFTER_MOVES in line:
+            self.commands.append((AFTER_MOVES,))
+        elif CHARGES in line:
+            self.commands.append((CHARGES,))
         elif line.lstrip().startswith(STATEMENT):
             self.commands.append((STATEMENT, line.partition(STATEMENT)[2].strip()))
-        elif _SCALED in line:
-            self.commands.append((_SCALED, line.split()[-1]))
+        elif SCALED in line:
+            self.commands.append((SCALED, line.split()[-1]))
         elif line.startswith(_INTEGRATED_TWICE):
             self.is_integrated_twice = True
-        elif _departures.MARK in line:
+        elif departures.MARK in line:
             self.alarms.append(line)
         elif self._is_row(place, line):
             return
@@ -323,13 +359,13 @@ class _Reader:
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
         elif match := SIZE_LINE.match(line):
             self.commands.append((SIZE, *match.groups()))
-        elif words[0] in _COMMANDS or words[0] in _RUNS:
+        elif words[0] in _COMMANDS or words[0] in RUNS:
             command = tuple(words_of(line))
             # in a message the name of a command is followed by a colon
             if "$" not in "".join(command) and not "".join(command[1:2]).endswith(":"):
                 self.commands.append(command)
                 self._set_output(command, line)
-                if words[0] in _RUNS and dict(pairwise(command)).get("pre", "yes") in _ON:
+                if words[0] in RUNS and dict(pairwise(command)).get("pre", "yes") in ON:
                     self.is_integrated_twice = False  # the set-up of this run would warn again
         elif models := read_digests(line.strip()):
             self.commands += [(MODEL, *model) for model in models.items()]
@@ -349,13 +385,13 @@ class _Reader:
         """Follow the commands that say where, when and under which names rows are printed."""
         match command:
             case ["thermo", interval, *_]:
-                self.interval = _step_count(interval)
+                self.interval = step_count(interval)
             case ["log", file, *_]:
                 self.next_file = Path(file).name
             case ["clear"]:
                 self._clear()
             case ["reset_timestep", step, *_]:
-                self.step = _step_count(step)
+                self.step = step_count(step)
             case ["read_restart" | "read_dump" | "rerun", *_]:
                 self.step = None
             case ["thermo_style" | "thermo_modify", *_]:
@@ -411,7 +447,7 @@ class _Reader:
 
     def _run(self) -> str:
         """The last command that writes a table; "" if none is echoed since the last row."""
-        return next((words[0] for words in reversed(self.commands) if words[0] in _RUNS), "")
+        return next((words[0] for words in reversed(self.commands) if words[0] in RUNS), "")
 
     def _close(self, n_steps: int | None = None) -> None:
         """End the table that is being read. `n_steps` is the length of a run that has finished."""
@@ -453,7 +489,7 @@ class _Reader:
         last = float(table.column("Step")[-1])
         self.step = int(last) if finished and last.is_integer() else None
         if alarms:
-            table = replace(table, departures=_departures.of_lammps_run(alarms, int(last)))
+            table = replace(table, departures=departures.of_lammps_run(alarms, int(last)))
         self.tables.append(table)
 
     def _add_unread(self, table: ThermoTable, reason: str, n_steps: int | None) -> None:
@@ -487,7 +523,7 @@ class _Reader:
             warn(f"{self.path}: left out: {n_left_out} line(s) at its end, which are incomplete")
 
 
-def _step_count(word: str) -> int | None:
+def step_count(word: str) -> int | None:
     """A number of steps in a command; None for a variable, and beyond the precision of a row."""
     return int(word) if word.isdecimal() and len(word) <= 15 else None
 

@@ -11,10 +11,10 @@ from itertools import pairwise, takewhile
 
 import numpy as np
 
-from ...arrays import Array
+from ...base.arrays import Array
 from ...errors import QuorumError, few, warn
-from .._member_kind import ALL_WEIGHTS, restore_mark
-from ._columns import accumulates
+from ..members import ALL_WEIGHTS, restore_mark
+from .columns import accumulates
 from .log import ThermoTable
 from .script import ACCELERATOR, Fix, Script, Words, number_of
 
@@ -171,11 +171,11 @@ def last_digit_eV(log: ThermoTable, name: str) -> float:
     unit_eV = log.script.factors.energy_eV
     if log.script.norm and log.n_atoms and name[:2] != "v_":  # it was printed per atom
         printed = [float(f"{x / log.n_atoms:.15g}") for x in log.column(name)[:40]]
-        return unit_eV * log.n_atoms * _last_digit(np.array(printed))
-    return unit_eV * _last_digit(log.column(name))
+        return unit_eV * log.n_atoms * last_digit(np.array(printed))
+    return unit_eV * last_digit(log.column(name))
 
 
-def _last_digit(values: Array) -> float:
+def last_digit(values: Array) -> float:
     """Size of the last digit with which numbers were printed."""
     return 10.0 ** -max(len(repr(x).partition(".")[2]) for x in values[:40].tolist())
 

@@ -11,19 +11,19 @@ from functools import cached_property
 from itertools import pairwise, takewhile
 from typing import Any
 
-from ..._io.tables import number
-from ..._messages.reasons import Kind, Reason
+from ...base.reasons import Kind, Reason
+from ...base.tables import number
 from ...units import LAMMPS_UNITS, LammpsUnits
-from .._member_kind import STATEMENT
+from ..members import STATEMENT
 from ..run import REPLICA, ColumnRoles
-from ._fix_styles import AFTER_TEMP, FIX_STYLES, UNKNOWN_STYLE, FixStyle, Role, list_styles
-from ._groups import SIZE, Groups
+from .fix_styles import AFTER_TEMP, FIX_STYLES, UNKNOWN_STYLE, FixStyle, Role, list_styles
+from .groups import SIZE, Groups
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
-_CHARGES = "quorum: the members hold all Coulomb energy"  # its line for a model with charges
-_AFTER_MOVES = "quorum: energies follow the moves of fix sgcmc"  # its line under that fix
-_SCALED = "quorum: a member whose deviation is scaled by"  # and for such a file, with the factor
+CHARGES = "quorum: the members hold all Coulomb energy"  # its line for a model with charges
+AFTER_MOVES = "quorum: energies follow the moves of fix sgcmc"  # its line under that fix
+SCALED = "quorum: a member whose deviation is scaled by"  # and for such a file, with the factor
 # names of types at the end of a pair_coeff: Ni, Fe2, Si(B)
 _ELEMENT = re.compile(r"[A-Z][a-z]?\d*(\(\w\))?|NULL")
 _MOST_TYPES = 200  # that swap; a damaged log may state any number
@@ -34,27 +34,27 @@ _SWAP_KEYWORDS = frozenset(
 )
 ACCELERATOR = re.compile(r"/(omp|kk|gpu|intel|opt)$")  # at the end of a style
 
-_PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
+PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
 # for each keyword of fix restrain, the places behind it of the first values of its ramps
 _RESTRAINT_RAMPS = {"bond": (3, 5), "lbound": (3, 5), "angle": (4,), "dihedral": (5,)}
 _SHEAR = "shear stress"
 NOT_CANONICAL = {x: FIX_STYLES[x].meaning for x in list_styles(Role.NOT_CANONICAL)}
 POTENTIALS = {x: Role.IN_ENERGY in FIX_STYLES[x].roles for x in list_styles(Role.ENERGY)}
-_HARD_WALL = "wall/reflect"
+HARD_WALL = "wall/reflect"
 # functions and keywords of variables whose value changes during a run
-_OF_TIME = re.compile(
+OF_TIME = re.compile(
     r"\b(changes|ramp|swiggle|cwiggle|vdisplace|stagger|logfreq|stride|step|elapsed|elaplong|time)\b"
 )
-_ON = ("yes", "on", "true")
+ON = ("yes", "on", "true")
 # commands that change the system
-_SYSTEM = (
+SYSTEM = (
     "create_box read_data change_box create_atoms delete_atoms replicate read_dump create_bonds "
     "delete_bonds".split()
 )
 _OTHER_ENERGIES = tuple("bond_style angle_style dihedral_style improper_style kspace_style".split())
 # Commands besides pair_style and pair_coeff that set properties of atoms or of the force field.
 # Each has the number of its first words that say what it sets.
-_FORCE_FIELD = {
+FORCE_FIELD = {
     **dict.fromkeys((*_OTHER_ENERGIES, "special_bonds", "dielectric"), 1),
     **dict.fromkeys("bond_coeff angle_coeff dihedral_coeff improper_coeff mass".split(), 2),
     **{"pair_modify": 2, "kspace_modify": 2, "neigh_modify": 2, "set": 4},
@@ -156,13 +156,13 @@ class Script:
     _member_scale: float = 1.0  # as in `quorum import --member --scale`
     _is_open: bool = False  # a direction is not periodic
     _n_types: int = 0  # of atoms, as far as create_box and mass show it
-    _member_kind: str = ""  # as the engine states it, see `_member_kind`
+    _member_kind: str = ""  # as the engine states it, see `runs.members`
     _groups: Groups = field(default_factory=Groups)
     _compute_groups: dict[str, str] = field(default_factory=dict)  # by the ID of the compute
     # the compute temp of each fix that was given another one, and under "" that of thermo output
     _thermometers: dict[str, str] = field(default_factory=dict)
     _extra_dof: dict[str, float] = field(default_factory=dict)  # by the ID of the compute
-    _cycle: int = 0  # the same for all runs whose swaps take turns; see `_turns`
+    _cycle: int = 0  # the same for all runs whose swaps take turns; see `swaps`
     _follows_moves: bool = False  # rows have the members from after the moves of fix sgcmc
     _barometers: dict[str, str] = field(default_factory=dict)  # as `_thermometers`, of pressures
     _regions: dict[str, Words] = field(default_factory=dict)  # (style, *args) by ID
@@ -262,7 +262,7 @@ class Script:
         for fix in fixes:
             if fix.style in NOT_CANONICAL:
                 problems.append(f"{fix.name} {NOT_CANONICAL[fix.style]}")
-            for kind, start, stop in _ranges(fix, self.variables):
+            for kind, start, stop in list_set_points(fix, self.variables):
                 if start != stop:
                     unit = " K" if kind == "temperature" else ""
                     problems.append(f"{fix.name} ramps the {kind} from {start:g} to {stop:g}{unit}")
@@ -282,7 +282,7 @@ class Script:
         for name, words in followed.items():
             for word in dict.fromkeys(words):
                 value = self.variables.get(word)
-                if _OF_TIME.search(self._expand(word)):
+                if OF_TIME.search(self._expand(word)):
                     problems.append(f"{name} follows {word} ({value})")
                 elif name == "the potential" and not isinstance(value, float):
                     problems.append(f"{name} follows {word}: add {word} to thermo_style")
@@ -319,13 +319,13 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         return replace(another_process(s), models={}, _member_scale=1.0, _member_kind="")
     if words[0] == MODEL:
         return replace(s, models={**s.models, words[1]: words[2]})
-    if words[0] == _CHARGES:
+    if words[0] == CHARGES:
         return replace(s, _has_charges=True)
-    if words[0] == _AFTER_MOVES:
+    if words[0] == AFTER_MOVES:
         return replace(s, _follows_moves=True)
     if words[0] == STATEMENT:
         return replace(s, _member_kind=words[1])
-    if words[0] == _SCALED:
+    if words[0] == SCALED:
         return replace(s, _member_scale=number_of(words[1], {}) or 1.0)
     if words[0] == SIZE:
         return replace(s, _groups=s._groups.follow(words))
@@ -344,7 +344,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             return replace(s, continues=True, units=s.units or units, timestep=timestep)
         case ["run", *_]:
             return replace(s, restarts=_without(s.restarts, ""))
-        case [name, *args] if name in _SYSTEM or (name == "set" and "type" in " ".join(args[2:])):
+        case [name, *args] if name in SYSTEM or (name == "set" and "type" in " ".join(args[2:])):
             return replace(s, system=s.system + seen_table)
         case ["units", name, *_]:
             # this command replaces a time step that was set before it
@@ -362,7 +362,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["thermo_style", *_]:
             return replace(s, norm=None)  # this command resets thermo_modify
         case ["thermo_modify", *args] if "norm" in args[:-1]:
-            return replace(s, norm=dict(pairwise(args))["norm"] in _ON)
+            return replace(s, norm=dict(pairwise(args))["norm"] in ON)
         case ["compute", name, _, *args] if args:
             return replace(s, computes={**s.computes, name: tuple(args)})
         case ["uncompute", name, *_]:
@@ -383,7 +383,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["variable", name, "delete"]:
             return replace(s, variables=_without(s.variables, f"v_{name}"))
         case ["fix_modify", name, *args] if name in s.fixes and "energy" in args[:-1]:
-            fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in _ON)
+            fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in ON)
             return replace(s, fixes={**s.fixes, name: fix})
     return s
 
@@ -445,7 +445,9 @@ def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
     return {key: value for key, value in known.items() if key != name}
 
 
-def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, float, float]]:
+def list_set_points(
+    fix: Fix, variables: Mapping[str, object]
+) -> Iterator[tuple[str, float, float]]:
     """Known set points of a fix: a quantity such as "temperature", its start and its end."""
     args = fix.args
     place = len(args) if fix._row.temperature is None else fix._row.temperature
@@ -458,7 +460,7 @@ def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, fl
         words = 2 * words[:1]
     ranges = [("temperature", words)]
     if fix._has_role(Role.BAROSTAT):
-        places = [k for k, word in enumerate(args) if word in _PRESSURE_KEYWORDS]
+        places = [k for k, word in enumerate(args) if word in PRESSURE_KEYWORDS]
         ranges += [("pressure", args[k + 1 : k + 3]) for k in places]
         tilts = [k for k, word in enumerate(args) if word in ("xy", "xz", "yz")]
         ranges += [(_SHEAR, args[k + 1 : k + 3]) for k in tilts]
@@ -470,7 +472,7 @@ def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, fl
             yield quantity, known[0], known[1]
 
 
-def _moving_edges(fix: Fix) -> str:
+def moving_edges(fix: Fix) -> str:
     """Edges of the box, "xyz", that a barostat moves together with all atoms."""
     if not fix._has_role(Role.BAROSTAT) or ("dilate" in fix.args and "all" not in fix.args):
         return ""
@@ -487,7 +489,7 @@ def number_of(word: str, variables: Mapping[str, object]) -> float | None:
     return value if isinstance(value, float) else None
 
 
-def _elements(words: Words) -> Words:
+def elements(words: Words) -> Words:
     """Names of the types at the end of the arguments of a pair_coeff."""
     first = len(words)
     while first > 2 and _ELEMENT.fullmatch(words[first - 1]):
@@ -495,23 +497,23 @@ def _elements(words: Words) -> Words:
     return words[first:] if words[:2] == ("*", "*") else ()
 
 
-def _names_of_types(script: Script) -> Words:
+def names_of_types(script: Script) -> Words:
     """The element of each atom type, if a pair_coeff names them."""
-    return max(map(_elements, script.pair[1:]), key=len, default=())
+    return max(map(elements, script.pair[1:]), key=len, default=())
 
 
-def _values_of(fix: Fix, keyword: str) -> Words:
+def values_of(fix: Fix, keyword: str) -> Words:
     """The words behind a keyword of a fix that swaps."""
     words = fix.args[fix.args.index(keyword) + 1 :] if keyword in fix.args else ()
     return tuple(takewhile(lambda word: word not in _SWAP_KEYWORDS, words))
 
 
-def _swapped_types(fix: Fix, script: Script) -> Words:
+def swapped_types(fix: Fix, script: Script) -> Words:
     """The types that take part in a fix that swaps; empty if the commands do not show them."""
     if fix.style == "mol/swap":
         return fix.args[2:4]
-    n_types = min(max(script._n_types, len(_names_of_types(script))), _MOST_TYPES)
-    return _values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))
+    n_types = min(max(script._n_types, len(names_of_types(script))), _MOST_TYPES)
+    return values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))
 
 
 # --- Columns of thermo output ---------------------------------------------------------------------
@@ -535,7 +537,7 @@ _DEPEND = {
     ),
 }
 # length of the vector with which a fix counts its moves
-_COUNTERS = {"quorum/swap": 7, "atom/swap": 2, "sgcmc": 2, "gcmc": 8}
+COUNTERS = {"quorum/swap": 7, "atom/swap": 2, "sgcmc": 2, "gcmc": 8}
 # keywords of thermo_style, and names of i-PI, for the columns
 ALIASES = {
     **{word.lower(): word for word in (*_PRESSURES, *_POSITIONS, *_CLOCKS, "Temp", "Enthalpy")},
@@ -588,18 +590,18 @@ def vocabulary(script: Script) -> ColumnRoles:
         if style == "pressure" and args[:1] != ["NULL"]:
             lists["momenta"].append(f"c_{name}")
     for name, fix in script.fixes.items():
-        n_counters = _COUNTERS.get(fix.style, 0)
+        n_counters = COUNTERS.get(fix.style, 0)
         lists["no_observable"] += [f"f_{name}[{k + 1}]" for k in range(n_counters)]
         if fix.is_thermostat:
             lists["no_observable"].append(f"f_{name}")
         elif fix.adds_energy or n_counters:
             lists["positions"].append(f"f_{name}")
-    counted = [f"f_{name}" for name, fix in script.fixes.items() if fix.style in _COUNTERS]
+    counted = [f"f_{name}" for name, fix in script.fixes.items() if fix.style in COUNTERS]
     for name, formula in script.formulas.items():  # acceptance ratios of Monte Carlo moves
         sources = re.findall(r"\b[cfv]_\w+|\b(?:vol|pe|temp|press)\b", formula)
         if sources and {*sources} <= {*counted}:
             lists["no_observable"].append(name)
-    moving = {edge for fix in script.fixes.values() for edge in _moving_edges(fix)}
+    moving = {edge for fix in script.fixes.values() for edge in moving_edges(fix)}
     lists["pressures"] = ["Press"] if len(moving) == 3 else [f"P{x}{x}" for x in sorted(moving)]
     kinds: Any = {kind: tuple(names) for kind, names in lists.items()}
     return ColumnRoles(DRIVING, "Temp", "Volume", **kinds)

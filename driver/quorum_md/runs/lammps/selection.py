@@ -11,21 +11,21 @@ from itertools import groupby, pairwise, takewhile
 
 import numpy as np
 
-from ..._io.tables import current_branch
-from ..._messages.alarm_terms import EXTRAPOLATED
+from ...base.alarm_terms import EXTRAPOLATED
+from ...base.tables import current_branch
 from ...errors import QuorumError, few
-from .._departures import Departure, up_to
+from ..departures import Departure, up_to
 from ..run import most_common_stride
-from ._changes import change_between
-from ._columns import redefined
+from .changes import change_between
+from .columns import redefined
 from .log import ThermoTable
 from .members import fixes_in_energy, how_to_print, potential_energy
-from .script import DRIVING, _ranges
+from .script import DRIVING, list_set_points
 
 _LeftOut = dict[str, list[ThermoTable]]  # tables that are not averaged, by the reason
 
 
-class _LostColumns(str):
+class LostColumns(str):
     """A note that names columns which only some of the joined runs have."""
 
 
@@ -214,7 +214,7 @@ def _with_common_columns(
     names = dict.fromkeys(name for table in prepared for name in table.names)
     if lost := [name for name in names if any(name not in table.names for table in prepared)]:
         notes.append(
-            _LostColumns(
+            LostColumns(
                 f"left out: {', '.join(lost)}, not in all runs; --runs chooses those that have it"
             )
         )
@@ -367,7 +367,7 @@ def _explain_omission(table: ThermoTable, each: str) -> str:
     script = table.script
     if table.command not in ("run", ""):
         return f"no molecular dynamics: {table.command}"
-    ranges = (x for fix in script.fixes.values() for x in _ranges(fix, script.variables))
+    ranges = (x for fix in script.fixes.values() for x in list_set_points(fix, script.variables))
     ramped = dict.fromkeys(quantity for quantity, start, stop in ranges if start != stop)
     if ramped:
         return f"on a ramp of the {' and the '.join(ramped)}, and so not in equilibrium"

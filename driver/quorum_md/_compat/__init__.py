@@ -1,1 +1,0 @@
-"""Former names and formats, which stored data still use."""

@@ -1,1 +1,0 @@
-"""Step 3: fit a committee, and measure its errors."""

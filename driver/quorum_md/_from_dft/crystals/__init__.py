@@ -1,1 +1,0 @@
-"""Step 1: find the volumes and the magnetic moments of the crystals."""

@@ -1,1 +1,0 @@
-"""Progress, cost and results as text and JSON."""

@@ -1,1 +1,0 @@
-"""Step 4: compute the committee's free energies, and correct them."""

@@ -1,1 +1,0 @@
-"""The decisions on which step comes next."""

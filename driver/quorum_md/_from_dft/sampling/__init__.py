@@ -1,1 +1,0 @@
-"""Step 2: make the structures that the reference method computes."""

@@ -1,1 +1,0 @@
-"""Checks, reasons, advice and tables: the parts of what users are told."""

@@ -1,1 +1,0 @@
-"""Readers of what people type: values, formulas, run files and LAMMPS scripts."""

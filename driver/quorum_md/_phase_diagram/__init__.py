@@ -1,1 +1,0 @@
-"""`phase_diagram`, which serves both a potential and a reference method."""

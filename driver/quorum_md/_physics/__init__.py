@@ -1,1 +1,0 @@
-"""Symbols of units, electric quantities, and ladders of temperatures."""

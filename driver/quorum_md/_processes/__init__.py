@@ -1,1 +1,0 @@
-"""MPI ranks, child programs and compiled libraries."""

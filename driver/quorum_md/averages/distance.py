@@ -1,0 +1,201 @@
+"""The distance ε of a member from the sampled potential, on which all reweighting depends.
+
+    ε = σ(ΔV)/(kT √(1.5 N))
+
+It compares the fluctuation of the energy difference ΔV with that of the energy of a harmonic
+crystal of N atoms, and so does not grow with the box. A member that is stiffer by the fraction ε
+has this distance, and each order of its cumulant expansion is ε times the one before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from ..base.arrays import Array
+from ..base.reasons import Kind, Reason
+from .ensemble import CommitteeRun
+from .timeseries import block_length, variance_of_mean
+from .verdict import ADDS_A_QUARTER
+
+HARMONIC_HEAT_KB = 1.5  # configurational heat capacity of an atom
+DISTANCE_LIMIT = 0.33  # reweighting holds at 0.3, and a run measures ε to about 5 %
+DISTANCE_IN_WORDS = (
+    "The distance ε of a member is the standard deviation of its energy difference from the "
+    "sampled potential, over kT √(1.5 N) for N atoms"
+)
+_MOST_LISTED, _MOST_NAMED = 8, 4  # members with a number of their own in a line, and in a reason
+
+
+def compute_distances(sigma_h: ArrayLike, n_atoms: int) -> Array:
+    """Return ε of each member, from the standard deviations (K,) of h = ΔV/kT."""
+    return np.asarray(sigma_h, dtype=float) / np.sqrt(HARMONIC_HEAT_KB * n_atoms)
+
+
+def measure_distances(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Array:
+    """Return ε of each member, from their energies (n, K) less the sampled one."""
+    return compute_distances(gaps_eV.std(axis=0, ddof=1) / kT_eV, n_atoms)
+
+
+def describe_distances(distances: Array, *, has_limit: bool = True) -> str:
+    """Return "distance of the members: ε = 0.12, 0.08 (limit 0.33)", with a range for many."""
+    numbers = ", ".join(map(_format_distance, distances))
+    if len(distances) > _MOST_LISTED:
+        numbers = " … ".join(map(_format_distance, (distances.min(), distances.max())))
+    limit = f" (limit {DISTANCE_LIMIT:g})" if has_limit else ""
+    return f"distance of the members: ε = {numbers}{limit}"
+
+
+def find_far_members(distances: Array, limit: float = DISTANCE_LIMIT) -> list[int]:
+    """Return the members whose ε, as it is printed, exceeds the limit; the farthest comes first."""
+    order = np.argsort(-distances, kind="stable")
+    return [int(k) for k in order if round(float(distances[k]), 2) > limit]
+
+
+def name_members(members: Sequence[int], names: Sequence[str] = ()) -> str:
+    """Return "member 2 (b.eam)" or "members 2, 0 and 1"; of many, the first few and a count."""
+    *others, last = (f"{k} ({names[k]})" if names else str(k) for k in members[:_MOST_NAMED])
+    if len(members) > _MOST_NAMED:
+        return f"members {', '.join([*others, last])} and {len(members) - _MOST_NAMED} more"
+    return f"members {', '.join(others)} and {last}" if others else f"member {last}"
+
+
+def judge_distances(
+    distances: Array,
+    advice: str,
+    *,
+    where: str = "",
+    limit: float = DISTANCE_LIMIT,
+    names: Sequence[str] = (),
+) -> list[Reason]:
+    """Return a reason that names the members beyond the limit, if there are any.
+
+    Args:
+        distances: (K,) ε of each member; NaN if it is not known.
+        advice: what to do; "{members}" in it stands for the far members.
+        where: the run or the phase that the distances were measured in.
+        names: names of all members, if they have any.
+    """
+    far = find_far_members(distances, limit)
+    if not far:
+        return []
+    verb, extent = ("are", "up to ") if far[1:] else ("is", "")
+    fact = (
+        f"{name_members(far, names)} {verb} too far from the sampled potential for reweighting "
+        f"(ε = {extent}{distances[far[0]]:.2f}, limit {limit:g})"
+    )
+    fact = f"in {where}, {fact}" if where else fact
+    return [Reason(Kind.FAR_MEMBERS, fact, advice.replace("{members}", name_members(far)))]
+
+
+def _format_distance(distance: float) -> str:
+    return f"{distance:.1g}" if 0 < distance < 0.01 else f"{distance:.2f}"
+
+
+# --------------------------------------------------------------------------------------------------
+# The higher orders of the cumulant expansion in a large box, where noise hides them.
+#
+# Their sampling noise grows with the number of atoms, but the orders themselves do not. If the
+# members change the stiffness of 3N harmonic modes by the fractions ε, then var h = 1.5 N ⟨ε²⟩,
+# and the second order of the energy a is exactly σ_a var h/√(1.5 N). Both serve as estimates for
+# any sum over the atoms of a uniform phase.
+
+_MOST_HEAT = 4.5  # configurational k per atom, beyond which a transition is near; liquids: 2 to 3.5
+_USUAL_HEAT = 3.0  # the same, up to which the limit of the distance holds as it stands
+FEWEST_ATOMS = 30
+_FEWEST_BINS = 50  # of a curve
+_SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
+
+
+def thermal_share(values: Array, run: CommitteeRun) -> float:
+    """The part of that second order which an observable (n, m) has, by how it follows the energy.
+
+    A volume hardly does, and was measured to have a third of it. The bins of g(r), which
+    fluctuate mostly by their counts, have less than a fifth.
+    """
+    least = 0.25 if values.shape[1] >= _FEWEST_BINS else 0.5
+    energies_eV, values = run.driving_eV - run.driving_eV.mean(), values - values.mean(axis=0)
+    scale = np.linalg.norm(energies_eV) * np.linalg.norm(values)
+    return max(least, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
+
+
+def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None = None) -> float:
+    """1.5 N of a harmonic crystal that is as uniform as this system; 0 if it is not uniform.
+
+    Sums over many independent atoms are Gaussian, unlike energies that a defect or two phases
+    dominate. Atoms that fluctuate together, as they do near a transition, raise the heat capacity.
+    So does the thermal expansion of a liquid, which its volumes (n,) tell apart.
+    """
+    if n_atoms < FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
+        return 0.0
+    rows = slice(None, None, block_length(run.n_frames))
+    heat = (run.driving_eV[rows] / run.kT_eV).var() / n_atoms
+    if heat > _MOST_HEAT or not has_gaussian_energies(run):
+        return 0.0
+    size = float(HARMONIC_HEAT_KB * n_atoms * HARMONIC_HEAT_KB / max(heat, HARMONIC_HEAT_KB))
+    if heat > _USUAL_HEAT and liquid_volumes is not None and 0 < np.ptp(liquid_volumes[rows]):
+        heat *= 1 - np.corrcoef(run.driving_eV[rows], liquid_volumes[rows])[0, 1] ** 2
+    if heat > _USUAL_HEAT:  # domains may fluctuate together, and count as fewer atoms
+        h = run.reduced(rows)
+        if np.delete(h, run._own_runs, axis=1).std(axis=0).max() > DISTANCE_LIMIT * np.sqrt(size):
+            return 0.0
+    return size
+
+
+def select_heaviest_run(run: CommitteeRun) -> slice:
+    """Return the rows of the pooled run that has the most weight; all, if they are of one state."""
+    if run.weights.one_state:
+        return slice(0, run.n_frames)
+    ends = np.cumsum([0, *run.weights.lengths])
+    heaviest = np.add.reduceat(run.weights.values, ends[:-1]).argmax()
+    return slice(ends[heaviest], ends[heaviest + 1])
+
+
+def has_gaussian_energies(run: CommitteeRun) -> bool:
+    """True if the energy and every h are Gaussian, in the run that has the most weight."""
+    rows = select_heaviest_run(run)
+    rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
+    series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
+    widths = series.std(axis=0)
+    # the expansion is harmless for members that differ by less than kT
+    scaled = (series - series.mean(axis=0))[:, widths > 1] / widths[widths > 1]
+    return not scaled.size or _is_gaussian(scaled)
+
+
+def _is_gaussian(scaled: Array) -> bool:
+    """True if no column (n, m), of mean 0 and variance 1, has a clear skewness or kurtosis."""
+    error2 = np.maximum(variance_of_mean(scaled), 1 / len(scaled))
+    skewness, kurtosis = (scaled**3).mean(axis=0), (scaled**4).mean(axis=0) - 3
+    # the sample kurtosis of a Gaussian has a long tail towards large values
+    shapes = np.array([np.abs(skewness), np.maximum(-kurtosis, kurtosis / 3)])
+    return bool((shapes < np.maximum(_SHAPE, _SIGMAS * np.sqrt(np.outer([6, 24], error2)))).all())
+
+
+def estimate_second_orders(size: float, sigma_h: Array, sigma_a: float) -> Array:
+    """Return the second order (K,) of each member; the arguments are those of `nonlinearity`."""
+    return np.asarray(sigma_a * sigma_h**2 / np.sqrt(size or np.inf))
+
+
+def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float) -> float:
+    """Estimate of the spread of the higher orders over its limit; infinite if there is none.
+
+    The second order has one sign, so that only its differences between members count. The third
+    has the sign of each member's deviation, and is all that two members at one distance differ by.
+
+    A defect gives a model error that falls as 1/N, and so does the estimate of the second order.
+    A larger box around it therefore lowers nothing.
+
+    Args:
+        size: the result of `harmonic_size`.
+        sigma_h, sigma_a: standard deviations of the members' h (K,), and of the observable; the
+            latter times its `thermal_share`.
+        model_error: without sampling noise.
+    """
+    if not (size and model_error > 0):
+        return np.inf
+    second = estimate_second_orders(size, sigma_h, sigma_a)
+    third = second * sigma_h / np.sqrt(size)
+    hidden2 = second.var() + (third**2).sum() / (len(third) - 1)
+    return float(np.sqrt(hidden2) / model_error / ADDS_A_QUARTER)

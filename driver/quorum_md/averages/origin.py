@@ -1,0 +1,92 @@
+"""The origin of a result: which committee and which runs it is of."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ..base.reasons import Kind, Reason
+from ..errors import QuorumError
+from ..migrations.pickles import Restorable
+
+
+@dataclass(frozen=True)
+class Origin(Restorable):
+    """Name, unit and sources of a result. Whatever is unknown is empty."""
+
+    name: str = ""
+    unit: str = ""  # a symbol, such as "Å³"
+    models: Mapping[str, str] = field(default_factory=dict)  # model files by their SHA-256
+    potentials: tuple[str, ...] = ()  # names of the members, if these have any
+    runs: tuple[str, ...] = ()  # digests of the runs; results that share one are correlated
+    parts: tuple[str, ...] = ()  # names of its numbers, if it has several
+    axes: tuple[Mapping[str, Any], ...] = ()  # fields of an `observables.Axis` for each dimension
+    own_committee: bool = False  # its observable has a committee beside that of the potential
+
+    def sources(self) -> dict[str, Any]:
+        """Committee and runs, for JSON."""
+        return {"models": dict(self.models), "potentials": self.potentials, "runs": self.runs}
+
+    @property
+    def names_committee(self) -> bool:
+        """True if the committee is known by its files or by the names of its members."""
+        return bool(self.models or self.potentials)
+
+
+def joined_origin(origins: Sequence[Origin], name: str, unit: str) -> Origin:
+    """The origin of a result that is made of others, which are of one committee."""
+    return Origin(
+        name,
+        unit,
+        {digest: file for origin in origins for digest, file in origin.models.items()},
+        next((origin.potentials for origin in origins if origin.potentials), ()),
+        tuple(dict.fromkeys(run for origin in origins for run in origin.runs)),
+    )
+
+
+def check_same_committee(first: Origin, second: Origin, sizes: tuple[int, int]) -> None:
+    """Raise `QuorumError` unless member k is the same potential in two results.
+
+    `sizes` are their numbers of members, 0 without a committee. Results of single potentials may
+    be of different ones.
+    """
+    if sizes[0] != sizes[1]:
+        found = [f"{n} members" if n else "no committee" for n in sizes]
+    elif not sizes[0]:
+        return
+    elif first.models and second.models and _digests(first) != _digests(second):
+        found = [
+            ", ".join(f"{file} ({digest[:8]})" for digest, file in origin.models.items())
+            for origin in (first, second)
+        ]
+    elif first.potentials and second.potentials and first.potentials != second.potentials:
+        found = [", ".join(origin.potentials) for origin in (first, second)]
+    elif first.names_committee and second.names_committee and not _comparable(first, second):
+        found = [", ".join(x.potentials or x.models.values()) for x in (first, second)]
+    else:
+        return
+    raise QuorumError(
+        f"{first.name or 'a result'} has {found[0]}, but {second.name or 'another'} has "
+        f"{found[1]}; expected one committee, whose members are paired: run both with it"
+    )
+
+
+def other_potentials(first: Origin, second: Origin) -> str:
+    """A doubt if two results without a committee name different potentials; else empty."""
+    if first.potentials == second.potentials and _digests(first) == _digests(second):
+        return ""
+    names = [", ".join(x.potentials or x.models.values()) or "unnamed" for x in (first, second)]
+    return Reason(
+        Kind.OTHER_POTENTIAL,
+        f"the terms are of different potentials ({names[0]}; {names[1]}), whose zeros of energy "
+        "differ too: that is right only for a comparison of the two",
+    )
+
+
+def _digests(origin: Origin) -> set[str]:
+    """Digests of the model files, cut to the length that folders of `quorum pin` keep."""
+    return {digest[:16] for digest in origin.models}
+
+
+def _comparable(first: Origin, second: Origin) -> bool:
+    """True if both committees are known by their files, or both by their members."""
+    return bool((first.models and second.models) or (first.potentials and second.potentials))

@@ -1,0 +1,478 @@
+"""The shape of every result: a number with two errors and a verdict; and arithmetic on it."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import operator
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import InitVar, dataclass, field, replace
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+
+from ..base.arrays import Array
+from ..base.checks import nearest
+from ..base.reasons import (
+    Kind,
+    Reason,
+    Sentences,
+    WithReasons,
+    as_reason,
+    full_reasons,
+    reasons_for_json,
+    verdict_of,
+)
+from ..base.unit_symbols import same_unit, unit_product
+from ..errors import QuorumError
+from .model_error import spread, upper_bound
+from .origin import Origin, check_same_committee, joined_origin, other_potentials
+from .verdict import worst
+
+# --------------------------------------------------------------------------------------------------
+# Numbers rounded to their errors.
+
+
+def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[str, str, str]:
+    """Mean, sampling error and model error as text, with two digits of the smaller error.
+
+    A model error of NaN, which is unknown, is "–". One of 0 is "< noise" if `noise`, its upper
+    bound, is not 0.
+    """
+    resolved = not model <= 0 < noise
+    model = model if resolved else noise
+    known = sampling if math.isnan(model) else model
+    scale = max(min(sampling, known), max(sampling, known) / 100)
+    decimals = 1 - math.floor(math.log10(scale)) if scale > 0 else 6
+    decimals = min(max(decimals, 0), 12)
+
+    def text(value: float) -> str:
+        if math.isnan(value):
+            return "–"  # unknown, which is not 0
+        digits = f"{value:.{decimals}f}"
+        return digits if value == 0 or float(digits) != 0 else f"{value:.1g}"
+
+    return f"{mean:.{decimals}f}", text(sampling), ("" if resolved else "< ") + text(model)
+
+
+# --------------------------------------------------------------------------------------------------
+# The shape of every result: a number with two errors and a verdict; and arithmetic on it.
+
+_MOST_BEND = 0.3  # second over first order of a formula, within one sampling error
+_BENDS = Reason(
+    Kind.NONLINEAR_FORMULA,
+    "the formula is far from linear within the sampling errors",
+    "run longer",
+)
+_SHARED = "some terms are from the same frames: their sampling errors are added as a bound"
+
+
+def is_bound(model_error: Any) -> Any:
+    """(…) True where sampling noise hides a model error, so that only its bound is known."""
+    return np.equal(model_error, 0)
+
+
+def added_model_errors(own: Any, of_potential: Any, bound: Any) -> Any:
+    """(…) the model error of an observable that has its own committee, beside the potential's.
+
+    It is 0 where noise hides the potential's part, and the `bound` of this is the larger part.
+    """
+    is_hidden = is_bound(of_potential) & (own < bound)
+    return np.where(is_hidden, 0.0, np.hypot(own, np.nan_to_num(of_potential)))[()]
+
+
+def error_or_bound(model_error: Any, bound: Any) -> Any:
+    """(…) the model error, or its upper bound where sampling noise hides it."""
+    return np.where(is_bound(model_error), bound, model_error)[()]
+
+
+class Result(WithReasons):
+    """A number or an array of shape "…", with both errors and a verdict. Every result is one.
+
+    Results combine by ``+ - * / **``, with each other and with numbers. Member k of one is paired
+    with member k of the other, so that their errors cancel as far as they are alike. Sampling
+    errors add in squares; those of results from the same frames add linearly, which is a bound.
+    `QuorumError` is raised for results of different committees, and for a sum of different units.
+
+    Attributes:
+        mean: (…) value for the mean of the members.
+        sampling_error: (…) standard error of `mean`.
+        model_error: (…) standard deviation over the members, without sampling noise. It is 0 if
+            that noise hides it, and NaN without a committee.
+        members: (K, …) value for each member; fewer than two without a committee.
+        verdict: "ok", "doubtful" or "invalid".
+        reasons: a sentence on each doubt.
+        reason_kinds: the kind of each of the `reasons`, such as "short_run".
+    """
+
+    __array_ufunc__ = None  # numpy leaves `array * result` to this class
+
+    if TYPE_CHECKING:  # subclasses have these as fields or as properties
+
+        @property
+        def mean(self) -> Any: ...
+        @property
+        def sampling_error(self) -> Any: ...
+        @property
+        def model_error(self) -> Any: ...
+        @property
+        def model_error_noise(self) -> Any: ...
+        @property
+        def members(self) -> Array: ...
+        @property
+        def verdict(self) -> str: ...
+        @property
+        def origin(self) -> Origin: ...
+
+    @property
+    def unit(self) -> str:
+        """Symbol of the unit; empty if there is none, or if it is not known."""
+        return self.origin.unit
+
+    @property
+    def every_member(self) -> Array:
+        """(n, …) `members`; for an independent committee, all pairs of the two committees."""
+        return np.reshape(self.members, (-1, *np.shape(self.mean)))
+
+    @property
+    def model_error_bound(self) -> Any:
+        """(…) upper bound of a model error that the run does not resolve; right in 9 of 10 runs."""
+        n_members = self._n_members
+        if not n_members:
+            return np.full(np.shape(self.mean), np.nan)[()]
+        return upper_bound(np.std(self.members, axis=0, ddof=1), self.model_error_noise, n_members)
+
+    @property
+    def model_error_or_bound(self) -> Any:
+        """(…) `model_error`, or `model_error_bound` where sampling noise hides it."""
+        return error_or_bound(self.model_error, self.model_error_bound)
+
+    @property
+    def _n_members(self) -> int:
+        """Number of members; 0 without a committee."""
+        n_members = len(self.every_member)
+        return n_members if n_members > 1 else 0
+
+    def numbers(self) -> dict[str, Any]:
+        """The keys that every result has in JSON. Those of the members are None without any."""
+        of_members = {
+            "model_error": self.model_error,
+            "model_error_bound": np.where(is_bound(self.model_error), self.model_error_bound, None),
+            "model_error_noise": self.model_error_noise,
+            "members": self.every_member,
+        }
+        return {
+            "name": self.origin.name,
+            "unit": self.unit,
+            "mean": self.mean,
+            "sampling_error": self.sampling_error,
+            **(of_members if self._n_members else dict.fromkeys(of_members)),
+            "verdict": self.verdict,
+            **reasons_for_json(full_reasons(self)),
+            "origin": self.origin.sources(),
+        }
+
+    def _with_errors(self) -> str:
+        """A single number as "3.52 ± 0.04 (sampling) ± 0.11 (model) eV"."""
+        numbers = self.mean, self.sampling_error, self.model_error, self.model_error_bound
+        mean, sampling, model = rounded(*map(float, numbers))
+        errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if self._n_members else "")
+        return f"{mean} {errors} {self.unit}".rstrip()
+
+    def __str__(self) -> str:
+        if np.ndim(self.mean):
+            unit = f" in {self.unit}" if self.unit else ""
+            return f"{np.size(self.mean)} numbers{unit}, {self.verdict}"
+        return f"{self._with_errors()}, {self.verdict}"
+
+    def part(self, name: str | int) -> Result:
+        """One of several numbers, by its name ("Mo-Ta, shell 1") or by its place, from 0."""
+        names, size = self.origin.parts, np.size(self.mean)
+        where = self.origin.name or "result"
+        if not np.ndim(self.mean):
+            raise QuorumError(f"{where}: is a single number, without a part {name!r}")
+        if name not in (names if isinstance(name, str) else range(size)):
+            others = nearest(str(name), names) if names else f"expected 0 to {size - 1}"
+            raise QuorumError(f"{where}: has no part {name!r}; {others}")
+        place = names.index(name) if isinstance(name, str) else name
+        index: Any = (..., *np.unravel_index(place, np.shape(self.mean)))
+        whole = _as_combined(self)
+        units = next((axis["units"] for axis in self.origin.axes if axis.get("units")), None)
+        unit = units[place] if units else self.unit
+        origin = replace(whole.origin, name=f"{where}[{name}]", unit=unit, parts=(), axes=())
+        terms: dict[Hashable, _Term] = {
+            (key, place): _Term(term.up[index], term.down[index], term.errors[index[1:]], term.runs)
+            for key, term in whole.terms.items()
+        }
+        numbers = np.asarray(whole.mean)[index], whole.members[index]
+        return _combined(*numbers, terms, origin, [whole])
+
+    def apply(self, function: Callable[[Array], Array], unit: str = "") -> Result:
+        """The result of a function that acts on each number alone, such as `numpy.exp`."""
+        return _applied(function, [self], unit)
+
+    def with_unit(self, unit: str) -> Result:
+        """The same numbers under the name of another unit; "" may be added to any unit."""
+        return self.apply(np.positive, unit)
+
+    def __add__(self, other: Any) -> Result:
+        return _sum(operator.add, self, other)
+
+    def __radd__(self, other: Any) -> Result:
+        return _sum(operator.add, other, self)
+
+    def __sub__(self, other: Any) -> Result:
+        return _sum(operator.sub, self, other)
+
+    def __rsub__(self, other: Any) -> Result:
+        return _sum(operator.sub, other, self)
+
+    def __mul__(self, other: Any) -> Result:
+        return _product(self, other, 1)
+
+    def __rmul__(self, other: Any) -> Result:
+        return _product(other, self, 1)
+
+    def __truediv__(self, other: Any) -> Result:
+        return _product(self, other, -1)
+
+    def __rtruediv__(self, other: Any) -> Result:
+        return _product(other, self, -1)
+
+    def __pow__(self, other: Any) -> Result:
+        unit = unit_product((self.unit, other)) if isinstance(other, int | float) else ""
+        return _applied(np.power, [self, other], unit)
+
+    def __rpow__(self, other: Any) -> Result:
+        return _applied(np.power, [other, self], "")
+
+    def __neg__(self) -> Result:
+        return self.apply(np.negative, self.unit)
+
+    def __abs__(self) -> Result:
+        return self.apply(np.abs, self.unit)
+
+
+@dataclass(frozen=True, eq=False)
+class PlainResult(Result):
+    """A result that has the common attributes only."""
+
+    mean: Any
+    sampling_error: Any
+    model_error: Any
+    model_error_noise: Any
+    members: Array
+    verdict: str
+    reasons: list[str]
+    origin: Origin = field(repr=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
+
+
+def from_members(
+    mean: Any, sampling_error: Any, members: Array, noise: Any, **others: Any
+) -> PlainResult:
+    """Make a result whose model error follows from `members` (K, …).
+
+    `noise` (…) is the standard deviation over the members that sampling alone would give.
+    """
+    n_members = max(len(members), 1)
+    centred = np.broadcast_to(np.square(noise) * (1 - 1 / n_members), members.shape)
+    model, _, noise = (x[()] for x in spread(members, centred))
+    return PlainResult(mean, sampling_error, model, noise, members, **others)
+
+
+# --- Arithmetic -----------------------------------------------------------------------------------
+
+
+class _Term(NamedTuple):
+    """The effect of one measured result on a combined one."""
+
+    # A step is the sampling error of the measured result; where that is 0, its members' noise.
+    up: Array  # (…) the combined mean if the measured one rises by a step
+    down: Array  # (…) the same if it falls
+    errors: Array  # (…, 2) sampling error and `model_error_noise` of the measured one, in steps
+    runs: frozenset[Hashable]  # the runs that it was measured in
+
+
+@dataclass(frozen=True, eq=False)
+class _Combined(PlainResult):
+    """A function of measured results. It remembers them, so that one may occur several times."""
+
+    notes: list[str]
+    terms: Mapping[Hashable, _Term] = field(repr=False)
+
+
+def _as_combined(result: Result) -> _Combined:
+    """A result with its terms. A measured result is its only term."""
+    if isinstance(result, _Combined):
+        return result
+    origin, mean = result.origin, np.asarray(result.mean, dtype=float)
+    if origin.own_committee or np.ndim(result.members) > mean.ndim + 1:
+        raise QuorumError(
+            f"{origin.name or 'result'}: its observable has a committee of its own, whose members "
+            "cannot be paired; apply the formula with --function of `quorum reweight`"
+        )
+    error = np.broadcast_to(np.asarray(result.sampling_error, dtype=float), mean.shape)
+    members = np.asarray(result.members) if result._n_members else np.empty((0, *mean.shape))
+    noise = np.broadcast_to(np.nan_to_num(result.model_error_noise), mean.shape)
+    step = np.where(error > 0, error, noise)
+    in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
+    key = hashlib.sha256(b"".join(x.tobytes() for x in (mean, error, members))).digest()
+    term = _Term(mean + step, mean - step, in_steps, frozenset([key, *origin.runs]))
+    reasons: list[str] = [
+        as_reason(x, result.verdict).about(origin.name) for x in full_reasons(result)
+    ]
+    errors = error, result.model_error, result.model_error_noise
+    return _Combined(mean, *errors, members, result.verdict, reasons, origin, [], {key: term})
+
+
+def renamed(result: Result, name: str, unit: str) -> Result:
+    """A result under another name, which its reasons then begin with, and another unit."""
+    named: Any = result
+    return _as_combined(replace(named, origin=replace(result.origin, name=name, unit=unit)))
+
+
+def notes_of(result: Result) -> list[str]:
+    """Remarks on how the errors of a combined result were found."""
+    return _as_combined(result).notes
+
+
+def _unit_of(operand: Any) -> str:
+    return operand.unit if isinstance(operand, Result) else ""
+
+
+def _sum(function: Callable[[Any, Any], Any], first: Any, second: Any) -> Result:
+    """A sum or difference. A term without a unit takes that of the other."""
+    units = [_unit_of(first), _unit_of(second)]
+    if all(units) and not same_unit(*units):
+        names = [x.origin.name or "a term" for x in (first, second)]
+        raise QuorumError(
+            f"{names[0]} is in {units[0]}, but {names[1]} in {units[1]}; expected one unit in a "
+            "sum: if your factors convert it, drop the unit by bare(…), in Python .with_unit('')"
+        )
+    return _applied(function, [first, second], units[0] or units[1])
+
+
+def _product(first: Any, second: Any, exponent: int) -> Result:
+    """A product (`exponent` 1) or a quotient (−1)."""
+    unit = unit_product((_unit_of(first), 1), (_unit_of(second), exponent))
+    return _applied(np.multiply if exponent == 1 else np.divide, [first, second], unit)
+
+
+def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -> Result:
+    """Apply a function, which acts on each number alone, to results and plain numbers."""
+    if not all(isinstance(x, Result | int | float | np.number | np.ndarray) for x in operands):
+        kinds = " and ".join(type(x).__name__ for x in operands)
+        raise TypeError(f"got {kinds}, expected results, numbers or arrays")
+    operands = [
+        _as_combined(x) if isinstance(x, Result) else np.asarray(x, float) for x in operands
+    ]
+    results = [x for x in operands if isinstance(x, _Combined)]
+    origin = _common_origin(results, unit)
+    means = [x.mean if isinstance(x, _Combined) else x for x in operands]
+    shape = np.broadcast_shapes(*map(np.shape, means))
+
+    def of_members(x: Any) -> Any:
+        if not isinstance(x, _Combined):
+            return x
+        new_axes = [1] * (len(shape) - np.ndim(x.mean))
+        return x.members.reshape(len(x.members), *new_axes, *np.shape(x.mean))
+
+    def moved(key: Hashable, side: int) -> Array:
+        own = [x.terms.get(key) if isinstance(x, _Combined) else None for x in operands]
+        values = (
+            mean if term is None else term[side] for term, mean in zip(own, means, strict=True)
+        )
+        return np.asarray(function(*values))
+
+    with np.errstate(all="ignore"):
+        mean, members = function(*means), function(*map(of_members, operands))
+        terms = {
+            key: _Term(
+                moved(key, 0), moved(key, 1), np.broadcast_to(term.errors, (*shape, 2)), term.runs
+            )
+            for result in results
+            for key, term in result.terms.items()
+        }
+    if not all(np.isfinite(x).all() for x in (mean, members, *(t[:2] for t in terms.values()))):
+        raise QuorumError(
+            "the formula is not finite for the mean, for a member, or within one sampling error; "
+            "look for a division by 0, or a root or logarithm of a negative number"
+        )
+    return _combined(np.asarray(mean), members, terms, origin, results)
+
+
+def _common_origin(results: Sequence[_Combined], unit: str) -> Origin:
+    """The origin of a function of results; raises `QuorumError` if they do not go together."""
+    first, last = results[0], results[-1]
+    check_same_committee(first.origin, last.origin, (first._n_members, last._n_members))
+    arrays = [x for x in results if np.ndim(x.mean)]
+    if len(arrays) == 2 and not same_axes(*arrays):
+        names = [x.origin.name or "a term" for x in arrays]
+        raise QuorumError(
+            f"{names[0]} has other parts or axes than {names[1]}; give both the same options"
+        )
+    shaped = (arrays or results)[0].origin
+    names = list(dict.fromkeys(x.origin.name for x in results))
+    origin = joined_origin([x.origin for x in results], names[0] if len(names) == 1 else "", unit)
+    return replace(origin, parts=shaped.parts, axes=shaped.axes)
+
+
+def same_axes(first: Result, second: Result) -> bool:
+    if np.shape(first.mean) != np.shape(second.mean):
+        return False
+    for ours, theirs in zip(first.origin.axes, second.origin.axes, strict=False):
+        alike: Any = np.array_equal if isinstance(ours["values"][0], str) else np.allclose
+        if ours["unit"] != theirs["unit"] or not alike(ours["values"], theirs["values"]):
+            return False
+    return True
+
+
+def _combined(
+    mean: Array,
+    members: Array,
+    terms: Mapping[Hashable, _Term],
+    origin: Origin,
+    operands: Sequence[_Combined],
+) -> _Combined:
+    """Give a function of results its errors and its verdict."""
+    sampling2, noise2 = np.zeros(mean.shape), np.zeros(mean.shape)
+    groups = _sharing_frames([term for term in terms.values() if np.any(term.up != term.down)])
+    for group in groups:
+        effects = [np.abs(term.up - term.down)[..., None] / 2 * term.errors for term in group]
+        changes, noises = np.moveaxis(np.array(effects), -1, 0)
+        # The correlation within a group is unknown. Assume the largest sampling error, and the
+        # least noise, which leaves the largest model error.
+        sampling2 += changes.sum(axis=0) ** 2
+        noise2 += np.maximum(0.0, 2 * noises.max(axis=0) - noises.sum(axis=0)) ** 2
+    sampling = np.sqrt(sampling2)
+    bend = sum(np.abs(term.up + term.down - 2 * mean) / 2 for term in terms.values())
+    rounding = 1e-9 * max(np.abs(x.mean).max() for x in operands) + 1e-12 * np.abs(mean)
+    is_bent = np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding)
+    doubts: list[str] = [_BENDS] if is_bent else []
+    if not len(members) and (doubt := other_potentials(operands[0].origin, operands[-1].origin)):
+        doubts.append(doubt)
+    result = from_members(
+        mean[()],
+        sampling[()],
+        members,
+        np.sqrt(noise2),
+        verdict=worst(*(x.verdict for x in operands), verdict_of(doubts)),
+        reasons=list(
+            dict.fromkeys([*(reason for x in operands for reason in full_reasons(x)), *doubts])
+        ),
+        origin=origin,
+    )
+    notes = [_SHARED] if any(len(group) > 1 for group in groups) else []
+    return _Combined(**vars(result), terms=terms, notes=notes)
+
+
+def _sharing_frames(terms: Sequence[_Term]) -> list[list[_Term]]:
+    """Sort terms into groups that have no run in common."""
+    groups: list[list[_Term]] = []
+    for term in terms:
+        near = [any(term.runs & other.runs for other in group) for group in groups]
+        joined = [other for group, x in zip(groups, near, strict=True) if x for other in group]
+        groups = [group for group, x in zip(groups, near, strict=True) if not x]
+        groups.append([*joined, term])
+    return groups

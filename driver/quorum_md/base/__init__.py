@@ -1,0 +1,1 @@
+"""Files, run files, messages and processes: what all other packages build on."""

@@ -1,0 +1,303 @@
+"""Read TOML input into dataclasses, one for each table.
+
+An unknown or missing key and a value of another type is a `QuorumError` with file, table and key.
+"""
+
+import dataclasses
+import re
+import tomllib
+import typing
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+from ..errors import QuorumError, warn
+from .reasons import Problem, problem_in
+from .spellings import (
+    Key,
+    keys_of_tables,
+    kind_of_named_tables,
+    layout_of,
+    name_of,
+    named_tables,
+    no_such_key,
+)
+from .text import read_text
+from .values import check_commas, convert, meant, unit_of
+
+T = TypeVar("T")
+_OF_LEARN = "average", "structure"  # tables that only a learn.toml has beside [dft]
+_PLAIN = str.maketrans("“”„‘’\u00a0", '"""\'\' ')
+# parts of a TOML text: a comment, a key with its "=", a text in quotes, or a list without lists
+_PARTS = re.compile(
+    r"""\#.* | (?P<key>[\w-]+|"[^"\n]*"|'[^'\n]*')[ \t]*=
+    | \"{3}[\s\S]*?\"{3} | '{3}[\s\S]*?'{3} | "(?:\\.|[^"\\\n])*" | '[^'\n]*'
+    | \[(?P<numbers>(?:[-+.,_eE0-9\s]|\#.*\n)*+)\]""",
+    re.VERBOSE,
+)
+
+
+class TableError(QuorumError):
+    """An error that names its run file and table already, as the subject of its message."""
+
+    keys: tuple[str, ...] = ()  # the tables that lead to the wrong key, and that key
+
+
+@dataclasses.dataclass(frozen=True)
+class InputFile(typing.Generic[T]):
+    """A parsed input file: its path, its tables, and the folder that its paths are relative to."""
+
+    path: str
+    settings: T
+    root: Path
+    _names: Mapping[Key, Key] = dataclasses.field(default_factory=dict, repr=False, compare=False)
+
+    @property
+    def folder(self) -> Path:
+        """The folder of the output."""
+        return self.place(typing.cast(Any, self.settings).output.folder)
+
+    def place(self, name: str) -> Path:
+        """Resolve a path that the input names."""
+        return self.root / name
+
+    def error(self, table: str, text: str) -> QuorumError:
+        """An error about a table of this file, or about the key that is the subject of `text`."""
+        return _error(self.path, self._names, table, text)
+
+    def _title_of(self, table: str, key: str) -> str:
+        """The table in which this file has a key of its settings, or would have it: "[run]"."""
+        return name_of(self._names, table, key)[0]
+
+    def _warn_if_given(self, table: str, keys: Iterable[str], why: str) -> None:
+        """Warn of keys that have no effect, unless they have their default.
+
+        Released run files may have them, and must keep working.
+        """
+        values = getattr(self.settings, table)
+        for field in dataclasses.fields(values):
+            if field.name in keys and getattr(values, field.name) != field.default:
+                problem = Problem(f"is not used, as {why}", "remove it", field.name)
+                warn(str(self.error(table, problem)))
+
+
+def _error(where: str, names: Mapping[Key, Key], table: str, text: str) -> QuorumError:
+    """An error that names its table and key as the file has them."""
+    problem = problem_in(text)
+    place = name_of(names, table, problem.subject) if table else (problem.subject,)
+    error = TableError(problem.about(": ".join(filter(None, [where, *place]))))
+    error.keys = tuple(filter(None, [table, problem.subject]))
+    return error
+
+
+def _parsed(text: str) -> dict[str, Any]:
+    """Tables of a TOML text, also with the quotes and blanks of a word processor."""
+    try:
+        return tomllib.loads(text)
+    except ValueError:
+        plain = text.translate(_PLAIN)
+        if plain == text:
+            raise
+        return tomllib.loads(plain)
+
+
+def _keys_without_reals(kind: type) -> Iterator[str]:
+    """Keys in all tables of a dataclass that take no real numbers, as `repeats` and `seeds`."""
+    for key, hint in typing.get_type_hints(kind).items():
+        if dataclasses.is_dataclass(hint):
+            yield from _keys_without_reals(typing.cast(type, hint))
+        elif "float" not in str(hint):
+            yield key
+
+
+def _check_lists(path: str, text: str, kind: type) -> None:
+    """Raise `QuorumError` for a decimal comma in a list, which TOML takes for two numbers."""
+    key, others = "", [*_keys_without_reals(kind)]
+    for part in _PARTS.finditer(text):
+        if part["key"]:
+            key = part["key"].strip("\"'")
+        elif part["numbers"] and not meant(key, others):
+            unit = "K" if meant(key, ["temperatures_K"]) else unit_of(key)
+            try:
+                check_commas(re.sub("#.*", "", part["numbers"]), unit)
+            except QuorumError as error:
+                line = text.count("\n", 0, part.start()) + 1
+                raise QuorumError(f"{path}: line {line}: {key}: {error}") from None
+
+
+def read(path: str) -> tuple[str, dict[str, Any]]:
+    """The text of a TOML file, and its tables; raises `QuorumError`."""
+    text = read_text(path, "a TOML file")
+    try:
+        return text, _parsed(text)
+    except RecursionError:
+        raise QuorumError(
+            f"{path}: its lists or tables are nested too deeply; flatten them"
+        ) from None
+    except ValueError as error:
+        advice = "correct it there; numbers have a decimal point, and texts quotes"
+        raise QuorumError(f"{path}: is not valid TOML ({error}): {advice}") from error
+
+
+def has_teacher(path: str) -> bool:
+    """True for a phases.toml with [dft]. Unlike a learn.toml, it asks for no [average]."""
+    content = read(path)[1]
+    return bool(meant("dft", content)) and not any(meant(x, content) for x in _OF_LEARN)
+
+
+def names_one_gpu(path: str) -> bool:
+    """True if the device of a run file has a number, as "cuda:1" has."""
+    content = read(path)[1]
+    table = content.get(meant("potential", content) or "")
+    return isinstance(table, dict) and ":" in str(table.get(meant("device", table) or "", ""))
+
+
+def has_only_model(path: str) -> bool:
+    """True if the table [potential] of a run file has a model, and no script."""
+    content = read(path)[1]
+    table = content.get(meant("potential", content) or "")
+    if not isinstance(table, dict):
+        return False
+    model, script = (table.get(meant(key, table) or "") for key in ("model", "script"))
+    return bool(model) and not script
+
+
+def command_of(path: str) -> str:
+    """The command of a run file, by its tables; "" if it has none of them."""
+    content = read(path)[1]
+    run = content.get(meant("run", content) or "")
+    if isinstance(run, dict) and meant("production_steps", run):
+        return "pin"
+    if has_teacher(path):
+        return "phases"
+    tables = {"dft": "learn", "exchange": "remd", "crystal": "pin", "phases": "phases"}
+    tables["search"] = "phases"
+    return next((command for table, command in tables.items() if meant(table, content)), "")
+
+
+def read_file(path: str, kind: type[T]) -> InputFile[T]:
+    """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
+    text, content = read(path)
+    _check_lists(path, text.translate(_PLAIN), kind)
+    settings, names = _with_names(path, kind, content)
+    return InputFile(path, settings, Path(path).absolute().parent, names)
+
+
+def check_all_keys(path: str, kind: type) -> None:
+    """Raise `QuorumError` with a line for each wrong key, if a run file has several.
+
+    Each wrong key is removed in turn. An error that may follow from a removal is not reported.
+    """
+    content = read(path)[1]
+    errors: list[str] = []
+    for name in [*content]:
+        # alone, so that a table which cannot be built does not hide the next ones
+        part = {name: content[name]}
+        edited: set[tuple[str, ...]] = set()
+        while part:
+            try:
+                _built(path, {}, "", kind, part)
+                break
+            except QuorumError as error:
+                keys = getattr(error, "keys", ())
+                is_given = _remove_key(part, keys)
+                if is_given or (len(keys) > 1 and keys[:-1] not in edited):
+                    errors.append(str(error))
+                edited.add(keys[:-1])
+                if not (is_given or _remove_key(part, keys[:-1])):
+                    break
+    if len(errors) > 1:
+        raise QuorumError("\n  ".join([f"{path}: has {len(errors)} wrong keys:", *errors]))
+
+
+def _remove_key(content: Any, keys: Sequence[str]) -> bool:
+    """Remove the entry of nested tables that `keys` lead to; returns whether it was there."""
+    if not keys or not isinstance(content, dict):
+        return False
+    written = next((x for x in content if x == keys[0] or meant(x, keys[:1])), None)
+    if written is not None and len(keys) == 1:
+        del content[written]
+        return True
+    return written is not None and _remove_key(content[written], keys[1:])
+
+
+def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
+    """Build the dataclass `kind` from a table of TOML or JSON. Errors begin with `where`.
+
+    Raises QuorumError for unknown or missing keys, and values of another type.
+    """
+    return _with_names(where, kind, content)[0]
+
+
+def _with_names(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T, dict[Key, Key]]:
+    """As `from_table`, and the names that the content has for the keys of the dataclass."""
+    if not hasattr(kind, "_SPELLINGS"):
+        return _built(where, {}, "", kind, content), {}
+    layout = layout_of(where, kind, content)
+    return _built(where, layout.names, "", kind, layout.tables), layout.names
+
+
+def _expand_entries(where: str, kind: type, content: Any) -> Any:
+    """Return named tables with their short forms written out, if their dataclass has such."""
+    if not (hasattr(kind, "_expand") and isinstance(content, dict)):
+        return content
+    try:
+        return {name: kind._expand(name, entry) for name, entry in content.items()}
+    except QuorumError as error:
+        raise QuorumError(f"{where}: {error}") from None
+
+
+def _built(
+    where: str,
+    names: Mapping[Key, Key],
+    table: str,
+    kind: type[T],
+    content: Mapping[str, Any],
+    whole: type | None = None,
+) -> T:
+    """The dataclass of one table of the dataclass `whole`, or of all tables if `table` is ""."""
+    whole = whole or kind
+
+    def error(key: str, text: str) -> QuorumError:
+        return _error(where, names, table, Problem(text, subject=key))
+
+    fields = {f.name: f for f in dataclasses.fields(typing.cast(Any, kind))}
+    hints = typing.get_type_hints(kind, include_extras=True)
+    arguments: dict[str, Any] = {}
+    for written, value in content.items():
+        key = meant(written, fields)
+        if key is None:
+            raise error(written, no_such_key(written, fields, keys_of_tables(whole)))
+        if key in arguments:
+            raise error(written, f"{key} is there twice; remove one")
+        if dataclasses.is_dataclass(hints[key]):
+            if not isinstance(value, dict):
+                raise error(key, f"got {value!r}, expected a table [{key}]")
+            arguments[key] = _built(where, names, key, typing.cast(type, hints[key]), value, whole)
+        elif inner := kind_of_named_tables(hints[key]):
+            title = f"{where}: [{key}]"
+            entries = named_tables(title, _expand_entries(title, inner, value)).items()
+            arguments[key] = {}
+            for name, entry in entries:
+                try:
+                    arguments[key][name] = _built(f"{title}: {name}", {}, "", inner, entry, whole)
+                except TableError as found:
+                    found.keys = (key, name, *found.keys)
+                    raise
+        elif isinstance(fields[key].default, float) and str(value) == str(fields[key].default):
+            arguments[key] = fields[key].default  # which may be infinite
+        else:
+            try:
+                arguments[key] = convert(hints[key], value, unit_of(key))
+            except QuorumError as found:
+                raise error(key, str(found)) from None
+    for name, field in fields.items():
+        if name in arguments or not field.default is field.default_factory is dataclasses.MISSING:
+            continue
+        if dataclasses.is_dataclass(hints[name]) or kind_of_named_tables(hints[name]):
+            raise error(name_of(names, name)[0].strip("[]"), "this table is missing; add it")
+        raise error(name, "this key is missing; add it")
+    try:
+        return kind(**arguments)
+    except QuorumError as found:  # from __post_init__, begins with the key
+        raise _error(where, names, table, problem_in(found)) from found

@@ -1,0 +1,94 @@
+"""Doubts on the results of a T–x diagram that treat a phase with a homogeneity range as a line."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from ...base.arrays import Array
+from ...base.reasons import Kind, Reason, doubted
+from ..combination import LinearCombination
+from ..free_energy import FreeEnergy
+from ..results import TieLine, Transition
+from ..solubility import MOST_DISSOLVED
+from ..surface import FRACTION, Stencil, make_states
+
+_WIDEST_LINE = 0.005  # largest change of x that a line may hide
+_SAME_FRACTION = 1e-3
+
+
+def judge_tie_line(line: TieLine, phases: Sequence[FreeEnergy]) -> TieLine:
+    """Return a tie line with the doubts that the solubilities of all phases give."""
+    ends = {*zip(line.phases, (float(end.mean) for end in line.fractions), strict=True)}
+    errors = [float(end.sampling_error) for end in line.fractions]
+    results = [*zip(line._responses, errors, strict=True)]
+    reasons = [*_find_doubts(line.temperature_K, ends, results, phases)]
+    if not reasons:
+        return line
+    first, second = (doubted(end, *reasons) for end in line.fractions)
+    return replace(line, fractions=(first, second))
+
+
+def judge_point(point: Transition, phases: Sequence[FreeEnergy]) -> Transition:
+    """Return an invariant point with the doubts that the solubilities of all phases give."""
+    ends = {*zip(point.phases, point.fractions, strict=True)}
+    results = [(point._balance, float(point.sampling_error))]
+    reasons = [*_find_doubts(point.temperature_K, ends, results, phases)]
+    return doubted(point, *reasons) if reasons else point
+
+
+def _find_tangent_eV(kelvin: float, ends: Sequence[tuple[FreeEnergy, float]]) -> Array | None:
+    """Return slope and intercept of the common tangent of some phases, if they fix one."""
+    fractions = np.array([x for _, x in ends])
+    states = make_states(kelvin, ends[0][0].domain.pressures_GPa[0], fractions)
+    energies_eV = np.array([phase(state) for (phase, _), state in zip(ends, states, strict=True)])
+    if np.ptp(fractions) > _SAME_FRACTION:
+        return np.asarray(np.polyfit(fractions, energies_eV, 1))
+    solutions = [phase for phase, x in ends if phase.is_solution and 0 < x < 1]
+    if not solutions:
+        return None
+    (slope_eV,) = Stencil.at(states[0]).differentiate(FRACTION).apply(solutions[0])
+    return np.array([slope_eV, energies_eV[0] - slope_eV * fractions[0]])
+
+
+def _find_doubts(
+    kelvin: float,
+    ends: set[tuple[str, float]],
+    results: Sequence[tuple[LinearCombination, float]],
+    phases: Sequence[FreeEnergy],
+) -> Iterator[Reason]:
+    """Yield the reasons against an equilibrium, whose `results` are responses with their errors."""
+    by_name = {phase.name: phase for phase in phases}
+    lines = [phase for phase in phases if phase.solutes]
+    tangent_eV = _find_tangent_eV(kelvin, [(by_name[name], x) for name, x in sorted(ends)])
+    if tangent_eV is None:
+        return
+    for phase in lines:
+        dissolved = [solute.dissolve(kelvin, tangent_eV[0]) for solute in phase.solutes]
+        site_fractions, falls_eV = np.transpose(dissolved)
+        advice = "give it fractions, under a new name"
+        if phase.name not in dict(ends):
+            state = make_states(kelvin, phase.domain.pressures_GPa[0], phase.fractions[0])
+            height_eV = phase(state) - np.polyval(tangent_eV, phase.fractions[0])
+            if phase.is_known(state) and 0 <= height_eV < falls_eV.sum():
+                fact = f"{phase.name} is a line, but may be stable beside its composition"
+                yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)
+            continue
+        failures = (x.failure for x in phase.solutes if x.failure and kelvin >= x.failed_K)
+        yield from (failure.locate(phase.name) for failure in failures)
+        shifts = site_fractions * [abs(solute.reach) for solute in phase.solutes]
+        is_biased = any(
+            abs(response.stencils[phase.name].weights.sum()) * falls_eV.sum() > error > 0
+            for response, error in results
+            if phase.name in response.stencils
+        )
+        if is_biased or shifts.max() > _WIDEST_LINE:
+            most = int(shifts.argmax())
+            bound = "at least" if site_fractions[most] == MOST_DISSOLVED else "up to"
+            fact = (
+                f"{phase.name} is treated as a line, but dissolves {phase.solutes[most].element}, "
+                f"which moves its x by {bound} {shifts[most]:.1g}"
+            )
+            yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)

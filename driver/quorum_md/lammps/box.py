@@ -1,0 +1,361 @@
+"""A periodic box of atoms in a LAMMPS instance of this process, and its volume at rest."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import numpy as np
+from ase import Atoms
+
+from ..base.arrays import Array, Integers
+from ..base.elements import mass_Da
+from ..base.reasons import Problem, problem_in
+from ..base.run_file import InputFile, TableError
+from ..errors import QuorumError
+from ..units import EV_A3_GPA, LAMMPS_UNITS
+from . import scripts
+from .collapse import CollapseError, CollapseGuard
+from .echo import read_echo
+from .potential import SKIN, ForceField
+from .replica import LammpsError, Replica
+
+# --------------------------------------------------------------------------------------------------
+# Empty boxes of LAMMPS that keep their potential for the next job.
+#
+# Reading the tables of a potential can take as long as a short job. An instance is kept only if it
+# can be brought back to the state of a new one, so that no result depends on the jobs before it.
+
+_MOST_KEPT = 2  # one box with right angles, and one without
+_OF_POTENTIAL = {"pair_style", "pair_coeff", "pair_modify", "mass"}
+# the commands of a job whose effect `empty_instance` or the next job undoes
+_TRANSIENT = {
+    *("run", "fix", "unfix", "fix_modify", "compute", "variable", "velocity", "timestep", "mass"),
+    *("change_box", "displace_atoms", "set", "thermo", "thermo_style", "thermo_modify"),
+    *("log", "echo", "info"),
+}
+
+
+class Spare(NamedTuple):
+    """An instance without atoms, and the words of the commands that have made its potential."""
+
+    instance: Any
+    pair_commands: Any
+
+
+class Spares:
+    """The instances of one rank. Use it in a `with` statement, which closes them."""
+
+    def __init__(self) -> None:
+        self._kept: dict[Hashable, Spare] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close all instances."""
+        while self._kept:
+            self._kept.popitem()[1].instance.close()
+
+    def take(self, key: Hashable) -> Spare | None:
+        """Return an instance that was kept under a key, if there is one."""
+        return self._kept.pop(key, None)
+
+    def keep(self, key: Hashable, spare: Spare) -> None:
+        """Keep an emptied instance, and close the oldest one if there are too many."""
+        if former := self._kept.pop(key, None):
+            former.instance.close()
+        self._kept[key] = spare
+        if len(self._kept) > _MOST_KEPT:
+            self._kept.pop(next(iter(self._kept))).instance.close()
+
+
+def is_one_pair_style(commands: Iterable[str]) -> bool:
+    """Return whether the commands of a potential only define one native pair style."""
+    lines = [command.split() for command in commands]
+    styles = [words[1] for words in lines if words[0] == "pair_style"]
+    is_plain = all(words[0] in _OF_POTENTIAL for words in lines)
+    return is_plain and len(styles) == 1 and not styles[0].startswith(("hybrid", "quorum", "kim"))
+
+
+def is_transient(command: str) -> bool:
+    """Return whether an instance can be reused after a command."""
+    return command.partition(" ")[0] in _TRANSIENT
+
+
+def empty_instance(instance: Any) -> None:
+    """Remove the atoms and all that a job has defined, and end the log."""
+    commands = ["log none", "thermo_style one"]
+    commands += [f"unfix {name}" for name in instance.available_ids("fix")]
+    instance.commands_list(commands)  # a fix removes its own computes
+    computes = instance.available_ids("compute")
+    commands = [f"uncompute {name}" for name in computes if not name.startswith("thermo_")]
+    commands += [f"variable {name} delete" for name in instance.available_ids("variable")]
+    instance.commands_list([*commands, "delete_atoms group all", "reset_timestep 0"])
+
+
+# --------------------------------------------------------------------------------------------------
+# A periodic box of atoms in a LAMMPS instance of this process, and its volume at rest.
+
+_SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
+_LEAP = _SCAN**5
+_DENSEST = 0.4  # volume of a credible minimum, over that by the radii or of an outer one
+
+
+class Frame(NamedTuple):
+    """A configuration, with the atoms in the order of their IDs."""
+
+    cell_A: Array  # (3, 3) rows, a lower triangle
+    scaled: Array  # (N, 3) positions in that cell
+    types: Integers  # (N,) from 1
+
+    @classmethod
+    def last_of(cls, block: Mapping[str, Any]) -> Frame:
+        return cls(block["cell_A"], block["scaled"], block["types"])
+
+
+class FilledBox(Replica):
+    """A LAMMPS instance with one frame and a potential; use it in a `with` statement.
+
+    Args:
+        log: the file that gets the log, which is emptied first.
+        commands: those of the potential; by default as the user gave them.
+    """
+
+    may_shear = False  # a box with right angles is triclinic all the same
+    spares: Spares | None = None  # may lend the instance, and get it back
+    _is_reusable = False
+
+    def __init__(
+        self,
+        comm: Any,
+        potential: ForceField,
+        label: str,
+        log: Any,
+        frame: Frame,
+        commands: Sequence[str] = (),
+    ) -> None:
+        super().__init__(comm, label, log, {}, potential.table.arguments)
+        self.potential, self.n_atoms = potential, len(frame.types)
+        self.units = LAMMPS_UNITS[potential.table.units]
+        self._frame = frame
+        self._scorer = potential.scorer
+        self._commands = [
+            potential.for_box(x, self.n_atoms) for x in commands or potential.commands
+        ]
+
+    @property
+    def _needs_stress(self) -> bool:
+        return True
+
+    def __enter__(self) -> Self:
+        if self.comm.rank == 0:
+            self.log.parent.mkdir(parents=True, exist_ok=True)
+            self.log.unlink(missing_ok=True)
+        may_reuse = self.comm.size == 1 and is_one_pair_style(self._commands)
+        spare = self.spares.take(self._identify()) if self.spares and may_reuse else None
+        try:
+            if spare:
+                self._refill(spare)
+            else:
+                self._open()
+                self._fill()
+            self._is_reusable = may_reuse
+            self._prepare()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, failure: object = None, *_: object) -> None:
+        if self.spares and self._is_reusable and self._lmp and not (failure or self._failed):
+            self._get(lambda: empty_instance(self._lmp))
+            self.spares.keep(self._identify(), Spare(self._lmp, self._pair_commands))
+            self._lmp = None
+        self.close()
+
+    def _identify(self) -> Hashable:
+        """Return all that an empty instance has kept of this box."""
+        table = self.potential.table
+        commands = *self.potential.head, *self._commands
+        return id(self.comm), commands, table.elements, table.arguments, self._is_triclinic
+
+    @property
+    def _is_triclinic(self) -> bool:
+        return bool(self.may_shear or np.tril(self._frame.cell_A, -1).any())
+
+    def _do(self, command: str) -> None:
+        self._is_reusable = self._is_reusable and is_transient(command)
+        super()._do(command)
+
+    def _prepare(self) -> None:
+        """Add what a kind of box needs, once it has its atoms and its potential."""
+
+    def _refill(self, spare: Spare) -> None:
+        self._lmp = spare.instance
+        self._pair_commands = spare.pair_commands
+        self.do(f"log {scripts.path_word(self.log)} append", "echo log")
+        FilledBox.set_cell(self, self._frame.cell_A)
+        self._create_atoms()
+        self.do(*(command for command in self._commands if command.startswith("mass")))
+        self._check(self.potential.name)
+
+    def _create_atoms(self) -> None:
+        """Create the atoms of the frame, with the masses of their elements."""
+        frame = self._frame
+        positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
+        ids = list(range(1, self.n_atoms + 1))
+        self._get(
+            lambda: self._lmp.create_atoms(self.n_atoms, ids, frame.types.tolist(), positions)
+        )
+        elements = self.potential.table.elements
+        self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(elements, 1)))
+
+    def _fill(self) -> None:
+        table, frame = self.potential.table, self._frame
+        (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
+        region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
+        if self._is_triclinic:
+            region = f"prism 0 {x!r} 0 {y!r} 0 {z!r} {xy!r} {xz!r} {yz!r}"
+        self.do(*self.potential.head, f"region quorum_box {region} units box")
+        for key in ("units", "atom_style"):  # a model of OpenKIM may set them
+            value = self._lmp.extract_global(key).removesuffix("/kk")
+            if value != getattr(table, key):
+                fact = f"{key}: got {getattr(table, key)}, but {self.potential.name} sets {value}"
+                raise QuorumError(f'{fact}; write {key} = "{value}" in this table')
+        self.do(f"create_box {len(table.elements)} quorum_box")
+        self._create_atoms()
+        self.do(SKIN, "neigh_modify one 10000")  # the search for a volume compresses
+        for command in self._commands:
+            try:
+                self._do(command)
+            except LammpsError as error:  # LAMMPS may not say which file it was reading
+                problem = problem_in(error)
+                line = scripts.Line(self.potential.name, 0, command)
+                files = scripts.describe_potential_files(self.potential.root.joinpath, [line])
+                advice = [f"{x}, so check that file and `{command:.80}`" for x in files]
+                fact = "; ".join([problem.fact, *(advice if self.potential.table.script else ())])
+                raise LammpsError(Problem(fact, problem.advice)) from error
+        self.do("neigh_modify every 1 delay 0 check yes")
+        self._check(self.potential.name)
+        self._pair_commands = read_echo(self)
+        self._keep_lists_whole()
+
+    def do(self, *commands: str) -> None:
+        for command in commands:
+            self._do(command)
+
+    def set_up(self) -> float:
+        """Take in all commands so far, and return the potential energy in eV."""
+        self.do("run 0 post no")
+        return self.energy_eV()
+
+    def scale(self, factor: float) -> None:
+        """Scale the box and the positions."""
+        self.set_cell(factor * self.cell_A)
+
+    def set_cell(self, cell_A: Array) -> None:
+        """Change the box to a cell (3, 3), with the same scaled positions."""
+        (x, _, _), (xy, y, _), (xz, yz, z) = cell_A.tolist()
+        words = f"x final 0 {x!r} y final 0 {y!r} z final 0 {z!r}"
+        if self._lmp.extract_setting("triclinic"):
+            words += f" xy final {xy!r} xz final {xz!r} yz final {yz!r}"
+        self.do(f"change_box all {words} remap units box")
+
+    @property
+    def cell_A(self) -> Array:
+        x, y, z, xy, xz, yz = *self.lengths, *self.box()[6:]
+        return np.array([[x, 0, 0], [xy, y, 0], [xz, yz, z]])
+
+    def make_guard(self, pressure_GPa: float) -> CollapseGuard:
+        """Return a guard against a collapse from the present volume."""
+        symbols = [self.potential.table.elements[k - 1] for k in self._frame.types]
+        return CollapseGuard(symbols, self._volume_A3, pressure_GPa)
+
+    def relax_volume(self, pressure_GPa: float, is_guess: bool) -> bool:
+        """Scale the box downhill to the nearest minimum of U + PV; False if there is none.
+
+        With `is_guess`, its lengths come from the radii of the atoms.
+        """
+        first_A = self.cell_A
+        is_found = self._find_minimum(pressure_GPa, is_guess)
+        found_A = self.cell_A
+        if is_guess and is_found and np.linalg.det(found_A) < _DENSEST * np.linalg.det(first_A):
+            # the leap may have passed the true crystal, into a hole with a bottom
+            self.set_cell(first_A)
+            is_nearer = self._find_minimum(pressure_GPa, False)
+            if not (is_nearer and np.linalg.det(found_A) < _DENSEST * self._volume_A3):
+                self.set_cell(found_A)
+                self.set_up()
+        return is_found
+
+    def _find_minimum(self, pressure_GPa: float, is_guess: bool) -> bool:
+        first_A = self.cell_A
+        guard = self.make_guard(pressure_GPa)
+        # the radii of some metals are so large that a model's energy falls outwards from there
+        if is_guess:
+            factors = (1.0, 1 / _LEAP, 1 / _LEAP)
+            tried_eV = [self._scale_to_enthalpy_eV(x, pressure_GPa) for x in factors]
+            self.scale(_LEAP ** (2 - int(np.argmin(tried_eV))))
+        with suppress(CollapseError):
+            return self._descend(pressure_GPa, guard)
+        self.set_cell(_LEAP**2 * first_A)  # the start may have been beyond the rim of the hole
+        with suppress(CollapseError):
+            return self._descend(pressure_GPa, guard)
+        return False
+
+    def _scale_to_enthalpy_eV(self, factor: float, pressure_GPa: float) -> float:
+        """Scale the box, and return its U + PV."""
+        self.scale(factor)
+        return float(self.set_up() + pressure_GPa / EV_A3_GPA * np.linalg.det(self.cell_A))
+
+    def _descend(self, pressure_GPa: float, guard: CollapseGuard) -> bool:
+        """Scale the box in small steps, and return whether they have reached a minimum."""
+        here_eV = self._scale_to_enthalpy_eV(1.0, pressure_GPa)
+        step = 1 / _SCAN
+        for number in range(_MOST_SCANS):
+            if (there_eV := self._scale_to_enthalpy_eV(step, pressure_GPa)) < here_eV:
+                guard.check_volume(self._volume_A3)
+                here_eV = there_eV
+                continue
+            self.scale(1 / step)
+            if number and there_eV > here_eV:
+                return True
+            step = _SCAN
+        return False
+
+
+def include_script(potential: ForceField, log: Path) -> list[str]:
+    """Write the script of a potential beside a log, and return the commands that run it."""
+    script = log.with_name("in.potential")
+    script.write_text(potential.text, encoding="utf-8")
+    return [f"include {scripts.path_word(script)}"]
+
+
+def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
+    """The message for atoms whose box has no minimum of the enthalpy."""
+    return (
+        f"has no volume of lowest enthalpy at {pressure_GPa:g} GPa near "
+        f"{atoms.get_volume() / len(atoms):.3g} Å³ per atom, as it collapses or flies apart; "
+        "check the potential and its units, or give a crystal its lattice_A, or a higher pressure"
+    )
+
+
+@contextmanager
+def trial_log(file: InputFile[Any]) -> Iterator[Path]:
+    """A temporary log for boxes that try the potential of a run file, whose errors then name it."""
+    with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
+        try:
+            yield Path(folder) / "log.lammps"
+        except TableError:
+            raise
+        except LammpsError as error:  # without the advice to read that log
+            raise file.error("potential", problem_in(error).fact) from error
+        except QuorumError as error:
+            raise file.error("potential", str(error)) from error

@@ -1,0 +1,414 @@
+"""The probe of a loaded potential: its identity, members, elements and charges.
+
+All come from a few evaluations of one rattled frame, whichever files and commands are behind it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from ..averages.members import describe_copies, find_originals
+from ..base.arrays import Array
+from ..base.files import Format, sha256_of
+from ..base.lammps_words import unquoted
+from ..base.reasons import Kind, Reason
+from ..errors import QuorumError, warn
+from ..models.checks.derivatives import describe_wrong_stress
+from ..units import EV_A3_GPA
+from . import atom_types, scripts
+from . import members as lammps_members
+from .evaluate import FILES_STATEMENT
+from .members import Commands, Groups, Members, Part, Term, has_tail, list_parts
+from .replica import Configuration, F, Replica, X, check_masses
+from .scorer import Scorer
+
+# --------------------------------------------------------------------------------------------------
+# Warnings for pair styles of other packages whose commands do less than they seem to.
+
+_DEEPMD = re.compile(r"deep(md|spin)(/\w+)?")
+_DEEPMD_MODEL = re.compile(r".+\.(pb|pth|pte|pt2?|savedmodel|json)[\"']?")
+
+
+def list_deepmd_warnings(commands: Commands) -> list[str]:
+    """Return sentences on models that DeePMD leaves unused, and on types that it does not name."""
+    starts = [k for k, words in enumerate(commands) if words[0] == "pair_style"]
+    if not starts:
+        return []
+    style, *later = commands[starts[-1] :]
+    places = [k for k, word in enumerate(style) if _DEEPMD.fullmatch(word)]
+    warnings = []
+    for place in places:
+        models = [*takewhile(_DEEPMD_MODEL.fullmatch, style[place + 1 :])]
+        if len(models) > 1:
+            warnings.append(
+                f"{style[place]} computes with {models[0]} alone, so its {len(models)} files give "
+                "no model error; list them as the members of a Python file, and give that as the "
+                "model (docs/how-to/models.md)"
+            )
+    for words in (x for x in later if places and x[0] == "pair_coeff"):
+        is_own = places[0] == 1 or any(map(_DEEPMD.fullmatch, words[3:4]))
+        if is_own and all(x.isdecimal() or _DEEPMD.fullmatch(x) for x in words[3:]):
+            warnings.append(
+                f"`{' '.join(words)}` names no elements, so the atom types are the first ones of "
+                "the model's type_map, whichever these are; add the elements to that line"
+            )
+    return [*dict.fromkeys(warnings)]
+
+
+# --------------------------------------------------------------------------------------------------
+# The probe of a loaded potential: its identity, members, elements and charges.
+
+FILE = "probe.json"
+FORMAT = Format("quorum-md probe", 1)
+RESTORE = "put it back from a copy, or remove it if the potential is unchanged"
+N_RATTLES = 3
+_RATTLE = 0.06  # largest displacement along an axis, in ρ^(−1/3)
+_MOST_RATTLE_A = 0.15
+_N_KEPT = 50  # least number of atoms whose forces are stored, if the frame has so many
+# Forces may change by this fraction of their root mean square, and energies per atom by the work of
+# that force over `_MOST_RATTLE_A`. This allows for other ranks and for single precision.
+_TOLERANCE = 5e-4
+_ENERGY_ROUNDING = 3e-6  # relative, of a sum in single precision
+_FORCE_ROUNDING = 1e-4
+_LEAST_TOTAL_FACTOR = 0.95
+_MOST_NET_CHARGE = 0.01  # relative to the sum of all sizes, which allows for rounded charges
+
+
+@dataclass(frozen=True)
+class Probe:
+    """The results of a potential for one frame, and its committee."""
+
+    energies_eV: Array  # (rattles, 1 + M) per atom: the total, and those of members or parts
+    forces_eV_A: Array  # (1 + P, n, 3) on some atoms: the total, and those of parts
+    members: Members = Members()
+    warnings: tuple[str, ...] = ()  # of the atom types
+    committee_warning: str = ""  # of copies, or of parts that make no committee
+    charges_e: tuple[float, ...] = ()  # the mean of each type, if a script has set charges
+    files: Mapping[str, str] = field(default_factory=dict)  # SHA-256 by name, only for messages
+    faults: tuple[str, ...] = ()  # for which a new run is refused; see `refuse_unless_begun`
+
+    def warn(self, name: str) -> None:
+        """Issue all warnings, for the potential of this name."""
+        for warning in filter(None, [*self.faults, *self.warnings, self.committee_warning]):
+            warn(f"{name}: {warning}")
+
+    def as_json(self) -> dict[str, Any]:
+        """Return what a folder keeps of the probe."""
+        return {
+            "energies_eV": self.energies_eV.tolist(),
+            "forces_eV_A": self.forces_eV_A.tolist(),
+            **self.members._asdict(),
+            "warnings": [*filter(None, self.warnings)],
+            "files": self.files,
+            "faults": self.faults,
+        }
+
+    @classmethod
+    def from_json(cls, content: Mapping[str, Any]) -> Probe:
+        members = Members((*map(tuple, content["parts"]),), (*content["distinct"],))
+        return cls(
+            np.array(content["energies_eV"]),
+            np.array(content["forces_eV_A"]),
+            members,
+            (*content.get("warnings", ()),),
+            files=content.get("files", {}),
+            faults=(*content.get("faults", ()),),
+        )
+
+    def describe_files(self, root: Path, given: str) -> list[str]:
+        """Return a sentence on the files of the potential, but for the one that the user gave."""
+        names = (x for x in self.files if (root / x).resolve() != (root / given).resolve())
+        return scripts.describe_files(root.joinpath, names)
+
+    def name_changed_files(self, root: Path = Path()) -> str:
+        """Return the files that have other content by now, or else "the potential"."""
+        now = hash_files(self.files, root)
+        return ", ".join(x for x in now if now[x] != self.files[x]) or "the potential"
+
+    def describe_change(self, former: Probe) -> str:
+        """Return how the results differ from former ones by more than rounding, or else ""."""
+        if len({(x.energies_eV.shape, x.forces_eV_A.shape) for x in (self, former)}) > 1:
+            return "it had another number of members"
+        limit_eV_A = _TOLERANCE * former.forces_eV_A.std(axis=(1, 2)).max() + 1e-9
+        limit_eV = limit_eV_A * _MOST_RATTLE_A + _ENERGY_ROUNDING * abs(former.energies_eV).max()
+        change_eV_A = (self.forces_eV_A - former.forces_eV_A).std(axis=(1, 2)).max()
+        change_eV = abs(self.energies_eV - former.energies_eV).max()
+        if change_eV <= limit_eV and change_eV_A <= limit_eV_A:
+            return ""
+        return (
+            f"a stored frame has changed by {1e3 * change_eV:.3g} meV per atom and "
+            f"{change_eV_A:.2g} eV/Å"
+        )
+
+
+def read_probes(folders: Iterable[Path]) -> list[Probe]:
+    """Return the probes that some folders keep, with one for each state of a replica exchange."""
+    contents = (FORMAT.read(x / FILE, RESTORE) for x in folders if (x / FILE).exists())
+    return [Probe.from_json(x) for content in contents for x in content.get("states", [content])]
+
+
+def read_warnings(folders: Iterable[Path]) -> list[str]:
+    """Return the warnings on atom types that the probes in some folders keep, as lines."""
+    warnings = (x for probe in read_probes(folders) for x in (*probe.faults, *probe.warnings))
+    return [*dict.fromkeys(f"warning: the potential: {x}" for x in warnings)]
+
+
+def judge_faults(faults: Iterable[str]) -> list[Reason]:
+    """Return a reason against all results of a folder for each fault of its potential."""
+    return [Reason(Kind.OTHER_POTENTIAL, f"the potential has a fault: {x}") for x in faults]
+
+
+def hash_files(words: Iterable[str], root: Path = Path()) -> dict[str, str]:
+    """Return the SHA-256 for each word that names a file of a potential."""
+    return {x: sha256_of(path) for x, path in scripts.find_files(root.joinpath, words).items()}
+
+
+def _list_file_words(replica: Replica) -> list[str]:
+    """Return the words that may name the files of a potential. Only the first rank may call it."""
+    commands = (words for words in replica._pair_commands if words[0].startswith("pair_"))
+    names = [unquoted(x) for words in commands for x in words if "." in x]
+    for line in replica.log.read_text(errors="replace").splitlines():
+        names += shlex.split(line.partition(FILES_STATEMENT)[2])
+    if isinstance(replica._scorer, Scorer):
+        names += map(os.path.relpath, replica._scorer.potential._files)
+    return names
+
+
+def rattle(positions_A: Array, volume_A3: float) -> Array:
+    """Return `N_RATTLES` displaced copies of positions (N, 3). Stored probes rely on these."""
+    size_A = min(_RATTLE * (volume_A3 / len(positions_A)) ** (1 / 3), _MOST_RATTLE_A)
+    # unlike its distributions, the raw bits of a generator are the same in all versions of NumPy
+    bits = np.random.PCG64(0).random_raw((N_RATTLES, *positions_A.shape))
+    return np.asarray(positions_A + size_A * (bits / 2.0**63 - 1))
+
+
+def thin_forces(forces_eV_A: Sequence[Array]) -> Array:
+    """Return several sets of forces (N, 3) for the atoms that a probe stores."""
+    return np.array(forces_eV_A)[:, :: max(1, len(forces_eV_A[0]) // _N_KEPT)]
+
+
+def take_probe(
+    replica: Replica, elements: Sequence[str], kept: Members | int | None = None
+) -> Probe:
+    """Probe an instance that has loaded a potential, and has no fix that adds forces.
+
+    Its `_pair_commands` must be those of the echo, and it is of no use afterwards. Raises
+    `QuorumError` for elements in a wrong order, unless the run continues.
+
+    Args:
+        kept: the members of a run that continues, or their number if it has stored no probe.
+    """
+    commands = replica._pair_commands
+    is_begun = kept is not None
+    faults = refuse_unless_begun(_describe_wrong_order(replica, elements), is_begun)
+    warnings = [] if faults else _compare_elements(replica, commands, elements)
+    warnings += list_deepmd_warnings(commands)
+    n_types = int(replica._lmp.extract_setting("ntypes"))
+    factors = {} if replica._scorer else replica._evaluate_factors()
+    replica._find_members()
+    parts = [*factors] if len(factors) > 1 else []
+    energies_eV = _measure_energies_eV(replica, parts)
+    forces_eV_A = _read_forces_eV_A(replica)
+    faults += refuse_unless_begun(_check_stress(replica), is_begun)
+    terms = [
+        Term(part.name, factors[part], part.covers(range(1, n_types + 1)), own / factors[part])
+        for part, own in zip(parts, _measure_forces_eV_A(replica, parts), strict=True)
+    ]
+    members, warning = _find_committee(terms, energies_eV, forces_eV_A, has_tail(commands), kept)
+    total = sum(factors.values())
+    if len(factors) == len(list_parts(commands, n_types)) and 0 < total < _LEAST_TOTAL_FACTOR:
+        warning = (
+            f"the factors of hybrid/scaled add up to {total:.4g}, which weakens the whole "
+            "potential; give each of K potentials the factor 1/K, unless that is meant"
+        )
+    files = hash_files(_list_file_words(replica)) if replica.comm.rank == 0 else {}
+    probe = Probe(
+        energies_eV / len(forces_eV_A),
+        thin_forces([forces_eV_A, *(x.forces_eV_A for x in terms)]),
+        members,
+        (*warnings,),
+        warning,
+        files=replica.comm.bcast(files),
+        faults=(*faults,),
+    )
+    if "q" not in replica._optional or replica._lmp.has_id("fix", "quorum_charges"):
+        return probe
+    return replace(probe, charges_e=read_charges_e(replica))
+
+
+def describe_net_charge(charges_e: Mapping[str, float], counts: Mapping[str, int]) -> str:
+    """Return a sentence if ions, by their names, are not neutral; "" also for a plasma."""
+    sums_e = np.array([n * charges_e[name] for name, n in counts.items()])
+    is_plasma = (sums_e > 0).all() or (sums_e < 0).all()
+    if is_plasma or abs(sums_e.sum()) <= _MOST_NET_CHARGE * abs(sums_e).sum():
+        return ""
+    return (
+        f"has {sums_e.sum() / sum(counts.values()):+.3g} e per atom with the charges "
+        f"{', '.join(f'{x} {charges_e[x]:+g}' for x in counts)}, expected a neutral box; correct "
+        "the charges, the order of elements or the formula"
+    )
+
+
+def refuse_unless_begun(problem: str, is_begun: bool) -> list[str]:
+    """Raise `QuorumError` for a problem of a potential, if there is one.
+
+    A run that has begun goes on with it as a fault, as its folder would refuse the corrected input.
+    """
+    if problem and not is_begun:
+        raise QuorumError(problem)
+    return [f"{problem}, in a new folder"] if problem else []
+
+
+def _check_stress(replica: Replica) -> str:
+    """Return `describe_wrong_stress` for a model that drives a barostat; the frame is kept."""
+    styles = [x for x in replica._pair_commands if x[0] in ("pair_style", "kspace_style")]
+    # a kspace style is tuned anew for each box
+    if not (replica._needs_stress and styles and "quorum" in styles[-1]):
+        return ""
+    frame = replica.configuration()
+    replica._do("compute quorum_probed all pressure NULL virial")
+    replica._do("thermo_style custom step pe c_quorum_probed")
+
+    def evaluate(factor: float) -> tuple[float, float]:
+        rows = frame.rows.copy()
+        rows[:, X] *= factor
+        replica.place(Configuration(rows, factor * frame.box), 0.0, forces=False)
+        pressure = replica._get(lambda: replica._lmp.extract_compute("quorum_probed", 0, 0))
+        virial_eV = 3 * pressure * replica.units.pressure_GPa / EV_A3_GPA * replica._volume_A3
+        return replica.energy_eV() / len(rows), virial_eV / len(rows)
+
+    problem = describe_wrong_stress(evaluate)
+    evaluate(1.0)
+    return problem
+
+
+def _describe_wrong_order(replica: Replica, elements: Sequence[str]) -> str:
+    """Return a sentence if the potential names the elements in another order, or else ""."""
+    if len(replica._read_masses_Da()) != len(elements):
+        return ""
+    names = atom_types.name_loaded_types(replica._pair_commands)[-len(elements) :]
+    return atom_types.describe_wrong_order(names, elements)
+
+
+def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[str]) -> list[str]:
+    """Return a warning if the names of the types, or the masses from a file, are of others."""
+    masses_Da = replica._read_masses_Da()
+    if len(masses_Da) != len(elements):
+        return []
+    names = atom_types.name_loaded_types(commands)[-len(elements) :]
+    check_masses("elements", elements, masses_Da)
+    source = "names"
+    if len(names) < len(elements):
+        # masses that a user has stated may be those of isotopes, beads or reduced units
+        stated_Da = {*replica._masses_Da, *(float(x[2]) for x in commands if x[0] == "mass")}
+        pairs = zip(masses_Da, elements, strict=True)
+        names = [
+            x if mass in stated_Da else atom_types.element_by_mass(mass, x) for mass, x in pairs
+        ]
+        source = "masses"
+    if not atom_types.has_other_elements(names, elements):
+        return []
+    return [
+        f"its atom types have the {source} of {' '.join(names)}, but are used for "
+        f"{' '.join(elements)}; correct the potential or the elements, unless that is meant"
+    ]
+
+
+def _measure_energies_eV(replica: Replica, parts: Sequence[Part]) -> Array:
+    """Return for each rattled frame the total energy, those of the parts, and a model's members."""
+    replica._add_part_computes(x.name for x in parts)
+    replica._do("thermo_style custom step pe")
+    replica._sort_ids()
+    frame = replica.configuration()
+    rows = []
+    for positions_A in rattle(frame.rows[:, X], replica.lengths.prod()):
+        frame.rows[:, X] = positions_A
+        replica.place(frame, 0.0, forces=False)
+        of_parts = [replica._read_part_energy(x.name) * replica.units.energy_eV for x in parts]
+        rows.append([replica.energy_eV(), *of_parts, *replica._member_energies_eV()])
+    return np.array(rows)
+
+
+def _measure_forces_eV_A(replica: Replica, parts: Sequence[Part]) -> list[Array]:
+    """Return the forces that vanish as each part is switched off, one after the other."""
+    forces_eV_A = [_read_forces_eV_A(replica)]
+    for part in parts:
+        replica._do(f"pair_modify pair {part.name} compute no")
+        replica._do("run 0 post no")
+        forces_eV_A.append(_read_forces_eV_A(replica))
+    return [*-np.diff(forces_eV_A, axis=0)]
+
+
+def _read_forces_eV_A(replica: Replica) -> Array:
+    return replica.configuration().rows[:, F] * replica.units.energy_eV
+
+
+def read_charges_e(replica: Replica) -> tuple[float, ...]:
+    """Return the mean charge of each type, or 0 without atoms; the atom style must have charges."""
+    n_types = int(replica._lmp.extract_setting("ntypes"))
+    rows = replica._all(np.column_stack([replica._local(x).ravel() for x in ("type", "q")]))
+    types = rows[:, 0].astype(int) - 1
+    counts = np.bincount(types, minlength=n_types).clip(1)
+    return tuple((np.bincount(types, rows[:, 1], n_types) / counts).round(10).tolist())
+
+
+def _find_committee(
+    terms: list[Term],
+    energies_eV: Array,
+    forces_eV_A: Array,
+    has_tail: bool,
+    kept: Members | int | None,
+) -> tuple[Members, str]:
+    """Return the members, and a warning of copies or of a lost committee."""
+    of_model_eV = energies_eV[:, 1 + len(terms) :]
+    n_of_model = of_model_eV.shape[1]
+    groups = [] if has_tail else lammps_members.group_terms(terms, forces_eV_A)
+    parts = _name_parts(groups)
+    originals = []
+    if groups:
+        originals = _find_original_groups(groups, terms, energies_eV)
+    elif n_of_model:
+        originals = find_originals(of_model_eV)
+    warning = describe_copies(originals, [*map(" + ".join, parts)])
+    members = Members(parts, (*sorted({*originals}),) if warning else ())
+    n_found = len({*originals})
+    if warning and groups:
+        warning += f", with the factor $(1/{n_found})" if n_found > 1 else ", without a factor"
+    if terms and not originals:
+        warning = lammps_members.explain_no_committee(terms, forces_eV_A)
+        if has_tail:  # `compute pair` leaves out the tail correction of a part
+            warning = "hybrid/scaled makes no committee with `tail yes`; write `shift yes` for it"
+    if isinstance(kept, Members):
+        members = kept
+    elif kept is not None and kept != n_found:  # up to 0.5.0, each whole part was a member
+        groups = [[x] for x in lammps_members.select_terms(terms, kept) if x.is_whole]
+        members = Members(_name_parts(groups) if len(groups) == kept else ())
+    n_members = len(members.distinct or members.parts) or n_of_model
+    if n_members != n_found:
+        warning = (
+            f"has {n_found} distinct members, but this run keeps the {n_members} with which it "
+            "began; for the right model error, start anew in another folder"
+        )
+    return members, warning
+
+
+def _name_parts(groups: Groups) -> tuple[tuple[str, ...], ...]:
+    return tuple(tuple(term.name for term in group) for group in groups)
+
+
+def _find_original_groups(groups: Groups, terms: list[Term], energies_eV: Array) -> list[int]:
+    """Return for each group the first one with the same forces and energies."""
+    of_part_eV = {x.name: energies_eV[:, k] for k, x in enumerate(terms, 1)}
+    own_eV = np.transpose([np.sum([of_part_eV[x.name] for x in own], axis=0) for own in groups])
+    by_forces = find_originals(lammps_members.sum_forces_eV_A(groups), _FORCE_ROUNDING)
+    marks = [*zip(by_forces, find_originals(own_eV), strict=True)]
+    return [*map(marks.index, marks)]

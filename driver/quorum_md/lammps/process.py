@@ -1,0 +1,168 @@
+"""LAMMPS, or another program of this environment, run in a folder and watched."""
+
+from __future__ import annotations
+
+import atexit
+import importlib.util
+import json
+import re
+import select
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from ..base.files import CONTINUE, writing
+from ..base.launch import start_ranks
+from ..base.programs import ProcessGroup, environment
+from ..errors import progress
+from .plugin import announce, has_wheel
+
+# --------------------------------------------------------------------------------------------------
+# Short runs of LAMMPS in processes that stay: starting one takes as long as such a run.
+
+_SERVER = Path(__file__).with_name("script_server.py")
+_idle: list[tuple[ProcessGroup, dict[str, str]]] = []  # with the environment of each
+
+
+def can_serve() -> bool:
+    """True if the program `lmp` is that of pip, and so the same LAMMPS as the Python module."""
+    program = shutil.which("lmp", path=environment()["PATH"])
+    has_module = has_wheel() and importlib.util.find_spec("mpi4py") is not None
+    return has_module and program == f"{sys.prefix}/bin/lmp"
+
+
+class ServedRun:
+    """A script that runs in a folder and prints into `output`. It is waited for as a process is."""
+
+    def __init__(self, folder: Path, script: Path, log: Path, output: Path) -> None:
+        announce()
+        with writing(output, CONTINUE):
+            output.write_bytes(b"")
+        self._code: int | None = None
+        self._environment = environment()
+        self._server = _server_for(self._environment)
+        assert self._server.stdin is not None
+        request = json.dumps([str(path.absolute()) for path in (folder, script, log, output)])
+        with suppress(BrokenPipeError):  # `wait` tells how it has ended
+            self._server.stdin.write(f"{request}\n".encode())
+
+    def wait(self, timeout: float | None = None) -> int:
+        """The exit code that `lmp` would have; raises `subprocess.TimeoutExpired`."""
+        if self._code is not None:
+            return self._code
+        assert self._server.stdout is not None
+        if not select.select([self._server.stdout], [], [], timeout)[0]:
+            raise subprocess.TimeoutExpired("lmp", timeout or 0.0)
+        if self._server.stdout.readline():
+            self._code = 0
+            _idle.append((self._server, self._environment))
+        else:
+            self._code = self._server.wait() or 1
+            _close(self._server)
+        return self._code
+
+    def send_signal(self, sig: int) -> None:
+        """Send a signal to the run, unless it has ended."""
+        if self._code is None:
+            self._server.send_signal(sig)
+
+
+def _server_for(wanted: dict[str, str]) -> ProcessGroup:
+    """An idle server with this environment, or a new one."""
+    with suppress(IndexError):
+        while True:
+            server, its_environment = _idle.pop()
+            if its_environment == wanted and server.poll() is None:
+                return server
+            _close(server)
+    pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
+    return ProcessGroup([sys.executable, "-P", str(_SERVER)], env=wanted, bufsize=0, **pipes)
+
+
+def _close(server: ProcessGroup) -> None:
+    server.end()
+    for pipe in filter(None, (server.stdin, server.stdout)):
+        pipe.close()
+
+
+@atexit.register
+def _close_all() -> None:
+    while _idle:
+        _close(_idle.pop()[0])
+
+
+# --------------------------------------------------------------------------------------------------
+# LAMMPS, or another program of this environment, run in a folder and watched.
+
+WATCH_S = 3.0  # time between two looks at the output of a program
+# failures that say nothing about the dynamics: of the disk, and by a signal from outside
+_OF_DISK = re.compile("No space left|quota exceeded|Cannot open|[Ee]rror while writing|I/O error")
+_FROM_OUTSIDE = {
+    x for n in (signal.SIGKILL, signal.SIGTERM, signal.SIGINT) for x in (-n, 128 + n, 256 - n)
+}
+
+
+def start(
+    words: Sequence[str],
+    folder: Path,
+    output: str,
+    ranks: int = 1,
+    variables: dict[str, str] | None = None,
+) -> subprocess.Popen[bytes]:
+    """Start a program of this environment in a folder; it prints into the file `output` there."""
+    announce()
+    with writing(folder / output, CONTINUE), open(folder / output, "wb") as file:
+        return start_ranks(words, ranks, variables, cwd=folder, stdout=file, stderr=file)
+
+
+def watch(
+    process: subprocess.Popen[bytes] | ServedRun,
+    total: int | None,
+    what: str,
+    unit: str,
+    n_done: Callable[[], int],
+    is_hidden: bool = False,
+) -> int:
+    """Wait for a program with a progress bar, and return its exit code.
+
+    If the wait is interrupted, the program is ended. `n_done` is called even without a bar.
+    """
+    try:
+        with progress(total, what, unit, hidden=is_hidden) as bar:
+            while True:
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(WATCH_S)
+                bar.update(max(0, n_done() - bar.n))
+    finally:
+        end(process, signal.SIGTERM)  # and wait for its checkpoint
+
+
+def steps_in(path: Path, row_steps: int = 10) -> int:
+    """Steps that a growing table of an engine covers, with a row for every `row_steps`."""
+    text = path.read_bytes() if path.exists() else b""
+    return row_steps * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
+
+
+def end(process: subprocess.Popen[bytes] | ServedRun, signum: int) -> None:
+    """End a program with all that it has started, and wait for it."""
+    if isinstance(process, ProcessGroup):
+        process.end(signum)
+    else:
+        process.send_signal(signum)
+        process.wait()
+
+
+def is_from_outside(code: int, output: Path) -> bool:
+    """True if a program has failed for its disk, or was killed."""
+    return code in _FROM_OUTSIDE or bool(_OF_DISK.search(output.read_text(errors="replace")))
+
+
+def first_error(path: Path) -> str:
+    """The first error message in the output of LAMMPS or of a command of this package."""
+    lines = path.read_text(errors="replace").splitlines()
+    errors = (line.removeprefix("error: ") for line in lines if re.match("ERROR|error: ", line))
+    return next(errors, f"see {path.name}")

@@ -1,7 +1,0 @@
-"""Formats of the JSON files of `quorum learn`."""
-
-from ..._io.formats import Format
-
-ROUNDS_FORMAT = Format("quorum-md rounds", 5)
-PART_FORMAT = Format("quorum-md melting part", 3)
-PHASES_PART_FORMAT = Format("quorum-md transition part", 2)

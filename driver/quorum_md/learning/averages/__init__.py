@@ -1,0 +1,1 @@
+"""`quorum learn`: fit a committee to ever more DFT structures until an average is known."""

@@ -1,0 +1,1 @@
+"""The tests of `quorum check`: accuracy, derivatives and stability of a potential."""

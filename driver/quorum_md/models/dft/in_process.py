@@ -1,0 +1,57 @@
+"""Results of a calculator object, which runs in this process and keeps no folder."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from ase import Atoms
+
+from ...errors import progress, warn
+from ...structures.dft_outputs import check_calculation
+from .calculate import calculate
+from .electrons import record_output
+from .inputs import name_of
+from .labeller import fails_too_often
+from .reference import Reference
+from .store import NAME
+
+_TICK_S = 0.02  # the times of files come from a coarse clock
+
+
+class InProcessLabeller:
+    """The counterpart of a `Labeller` for the `calculator` of a reference method."""
+
+    def __init__(self, reference: Reference) -> None:
+        self._source = reference.calculator
+        self._n_done = 0
+        self._n_failed = 0
+
+    def label(self, structures: Sequence[Atoms]) -> list[Atoms]:
+        """Return the results that succeed; raises the calculator's error if too many fail."""
+        results = []
+        with progress(len(structures), "DFT", "structures") as bar:
+            for atoms in structures:
+                if (result := self._calculate(atoms.copy())) is not None:
+                    result.info[NAME] = name_of(atoms)
+                    results.append(result)
+                bar.update()
+        return results
+
+    def _calculate(self, atoms: Atoms) -> Atoms | None:
+        source = self._source
+        calculator = source if hasattr(source, "get_potential_energy") else source(atoms)
+        start_s = time.time() - _TICK_S
+        self._n_done += 1
+        try:
+            result = calculate(atoms, calculator)
+            files = Path(getattr(calculator, "directory", ".")).glob("*")
+            record_output(result, check_calculation(result, files, start_s))
+        except Exception as error:  # each code has exceptions of its own
+            self._n_failed += 1
+            if fails_too_often(self._n_failed, self._n_done, self._n_failed < self._n_done):
+                raise
+            warn(f"{name_of(atoms)}, of step {atoms.info['step']}: is left out, as {error}")
+            return None
+        return result

@@ -1,0 +1,204 @@
+"""The last step in reading a run: discard its start, and check the ensemble that it sampled."""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+
+from ..averages.equilibration import count_outlying_start, frames_to_discard, transient
+from ..averages.timeseries import block_length
+from ..base.alarm_terms import EXTRAPOLATED
+from ..base.arrays import Array
+from ..base.tables import fluctuates
+from ..units import ipi_unit
+from .bias_actions import judge_changes
+from .conditions import Trait, vapour
+from .ensemble_checks import check_ensemble
+from .members import drop_copies
+from .momenta import FREE, UNKNOWN, Momenta, measure_momenta
+from .relaxation import (
+    FEWEST_ROWS,
+    Motion,
+    Relaxation,
+    independent_frames,
+    motion_of,
+    typical_motions,
+)
+from .run import REPLICA, Run, is_one_of, volumes_A3
+from .swaps import UNCOUNTED
+
+_FEWEST_OF_BULK = 12  # atoms; fewer are a molecule or a cluster
+_KINETIC_OF_ALL = ("kinetic_md", "kinetic", "kinetic_energy")  # KinEng may be that of a group
+
+
+def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:
+    """Finish reading a run: discard its first frames, and check its ensemble and temperature.
+
+    `returns` are steps at which the run comes back from another state. With `discard="auto"`, the
+    equilibration after each of them is discarded too.
+    """
+    run = drop_copies(run)
+    n_frames, steps = len(run.steps), run.steps
+    starts = [0, *np.searchsorted(run.steps, returns)] if discard == "auto" else [0]
+    keep = np.ones(n_frames, dtype=bool)
+    for start, end in pairwise([*starts, n_frames]):
+        part = run.part(slice(start, end))
+        skip = (
+            count_transient_frames(part)
+            if discard == "auto"
+            else frames_to_discard(discard, n_frames=n_frames)
+        )
+        keep[start : start + skip] = False
+    if not run.exchange and run.table.has(REPLICA):
+        run = replace(run, exchange=str(Path(run.table.files[0]).parent))
+    run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
+    run = _without_early_departures(replace(run, digests=_digests(run)))
+    run = check_ensemble(judge_changes(run, run.biases))
+    run = replace(run, _momenta=run._momenta or _find_momenta(run))
+    volume_A3 = _volume_per_atom_A3(run)
+    is_open = Trait.OPEN_BOUNDARY in run._traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
+    if reason := vapour(run.table.models, np.inf if is_open else volume_A3):
+        run = replace(run, doubts=(*run.doubts, reason))
+    if len(run.steps) < 2:
+        return run
+    spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
+    relaxation = Relaxation(
+        len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
+    )
+    return replace(run, _relaxation=_relaxation_of(run, relaxation))
+
+
+def _find_momenta(run: Run) -> Momenta | None:
+    """Return the heat capacity of the momenta of a run whose reader has not counted them."""
+    if not run._sampling.has_momenta:
+        return Momenta(0.0)
+    restraints = run._traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
+    if run.n_atoms and restraints == {Trait.HELD_ATOMS} and run._n_held > 0:
+        return Momenta(FREE.capacity_kB - run._n_held / (2 * run.n_atoms))
+    for column in filter(None, map(run.table.get, _KINETIC_OF_ALL)):
+        unit_eV = run.unit_eV(column)
+        if unit_eV and run.n_atoms and run.n_beads == column.values.ndim == 1:
+            measured = measure_momenta(unit_eV * column.values / run.kT_eV, run.n_atoms)
+            is_free = not restraints and measured.agrees_with(FREE, run.n_atoms)
+            return FREE if is_free else measured
+    return UNKNOWN if restraints else None
+
+
+def _volume_per_atom_A3(run: Run) -> float:
+    """NaN if the run does not state it."""
+    column = run.table.get(run.roles.volume)
+    if not (run.n_atoms and column and column.unit and ipi_unit("volume", column.unit)):
+        return np.nan
+    return float(volumes_A3(run).mean()) / run.n_atoms
+
+
+def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
+    """Return an assembled run with the motions from mean square displacements that it lacks."""
+    usable = {name: x for name, x in displacements_A2.items() if 0 < np.ptp(x) < np.inf}
+    if not (usable and run._relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
+        return run
+    motions = tuple(motion_of(name, values, volume_A3) for name, values in usable.items())
+    return replace(run, _relaxation=_with_motions(run._relaxation, motions, run))
+
+
+def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
+    """Add motions, unless they are one column for several elements, of which a fast one flows."""
+    is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
+    hides_slow_atoms = is_mixture and [motion.state for motion in motions] == ["flows"]
+    return relaxation if hides_slow_atoms else replace(relaxation, motions=motions)
+
+
+def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
+    """Add what the columns of a run show of its slow motions."""
+    roles = run.roles
+
+    def series(names: Sequence[str]) -> dict[str, Array]:
+        columns = (x for x in map(run.table.get, names) if x and x.values.ndim == 1)
+        with np.errstate(all="ignore"):
+            return {x.name: x.values for x in columns if x.values.std() < np.inf and fluctuates(x)}
+
+    def motions_along(replica: int) -> tuple[Motion, ...]:
+        own = run._replicas == replica
+        columns = series(roles._displacements).items()
+        return tuple(motion_of(name, values[own], volume_A3) for name, values in columns)
+
+    if Trait.SWAPS in run._traits:
+        rarest = run._swaps.turnover(run.steps, run._replicas) if run._swaps else UNCOUNTED
+        relaxation = replace(relaxation, rarest=rarest)
+    if Trait.SWAPS in run._traits and not run.exchange:
+        counts = [x.values for x in map(run.table.get, roles._accepted_swaps) if x]
+        # a restart may begin to count anew, and each swap moves two atoms
+        n_moved = 2 * sum(np.maximum(np.diff(values), 0).sum() for values in counts)
+        is_known = counts and len(counts) == len(roles._accepted_swaps)
+        swaps = n_moved / run.n_atoms if is_known and run.n_atoms else np.nan
+        tried = 2 * run._swap_trials * relaxation.n_steps / (run.n_atoms or 1)
+        relaxation = replace(relaxation, swaps=float(swaps), tried_swaps=tried)
+    if len(run.steps) < FEWEST_ROWS:
+        return relaxation
+    if (volume_A3 := _volume_per_atom_A3(run)) > 0:
+        motions = typical_motions(run._replicas, motions_along)
+        relaxation = _with_motions(relaxation, motions, run)
+    if run.exchange:  # its columns jump between replicas, which its errors follow
+        return relaxation
+    names = run.part(slice(None, None, block_length(len(run.steps)))).names()
+    ignored = (*roles._wandering, *(bias.column for bias in run.biases))
+    slow = series([name for name in names if not is_one_of(name, ignored)])
+    # a column that only rises or only falls is a clock or a set point
+    slow = {name: x for name, x in slow.items() if np.diff(x).min() < 0 < np.diff(x).max()}
+    if not slow:
+        return relaxation
+    fast = [np.empty((len(run.steps), 0)), *series([roles.temperature, *roles.pressures]).values()]
+    numbers = independent_frames(np.column_stack([*slow.values()]), np.column_stack(fast))
+    return replace(relaxation, slowest=[*slow][numbers.argmin()], independent=float(numbers.min()))
+
+
+def _digests(run: Run) -> tuple[str, ...]:
+    """Marks that two results share if they are from the same run, or the same replica exchange.
+
+    A run is known by its last energies, which neither a copy nor a longer equilibration changes.
+    """
+    marks = [run._fingerprints[-1:].tobytes()]
+    if run.exchange:
+        marks.append(bytes(Path(run.exchange).resolve()))
+    return tuple(hashlib.sha256(mark).hexdigest()[:16] for mark in marks)
+
+
+def _without_early_departures(run: Run) -> Run:
+    """Keep the stretches outside the model's data that touch the frames, and note earlier ones."""
+    early = [x for x in run.departures if len(run.steps) and x.end_step <= run.steps[0]]
+    if not early:
+        return run
+    run = run.with_note(
+        f"the run {EXTRAPOLATED} from step {early[0].step} ({early[0].finding}), but only "
+        "before the frames that are averaged"
+    )
+    return replace(run, departures=tuple(x for x in run.departures if x not in early))
+
+
+def count_transient_frames(run: Run) -> int:
+    """Number of frames in which the energy, the volume or the members' differences equilibrate.
+
+    Without an energy, all columns that are known to depend on the state take its place.
+    """
+    if Trait.NO_ENERGY in run._traits:
+        roles = run.roles
+        series = [
+            x.values
+            for x in run.table.columns
+            if is_one_of(
+                x.name, roles.positions + roles.momenta + roles.forces + roles.with_members
+            )
+            and not is_one_of(x.name, roles.no_observable + roles._wandering + roles.accumulated)
+            and x.values.ndim == 1
+            and np.isfinite(x.values).all()
+            and fluctuates(x)
+        ]
+        return max(map(transient, series), default=0)
+    mean = run.energies_eV.mean(axis=1)
+    skip = max(transient(mean), *(transient(member - mean) for member in run.energies_eV.T))
+    skip = max(skip, count_outlying_start(mean))
+    volume = run.table.get(run.roles.volume)
+    return max(skip, transient(volume.values)) if volume and fluctuates(volume) else skip

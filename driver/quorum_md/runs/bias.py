@@ -1,0 +1,90 @@
+"""The record of a bias that acted during a run, which every reader fills, and its stored form."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum, auto
+from typing import Any
+
+from ..base.files import Format
+from ..base.plumed_words import Action
+from ..migrations.pickles import Restorable
+from .plumed import PlumedFacts
+
+ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column
+_FORMAT = Format("quorum-md biases", 1)
+
+
+class Source(StrEnum):
+    """The code that applied a bias. Records store the values."""
+
+    FIX = auto()  # a spring, a wall or another fix of LAMMPS
+    FIX_COLVARS = auto()
+    FIX_PLUMED = auto()  # it reports the energy of the step before
+    FIX_QUORUM = auto()  # fix quorum/bias
+    IPI = auto()  # with PLUMED, it reports the energy with the newest hill
+
+
+STYLES = {
+    "plumed": Source.FIX_PLUMED,
+    "quorum/bias": Source.FIX_QUORUM,
+    "colvars": Source.FIX_COLVARS,
+}
+
+
+@dataclass(frozen=True)
+class Bias(Restorable):
+    """A bias potential that acted during a run."""
+
+    name: str  # name for messages
+    column: str  # column of its energy, which the run may lack; "" if it reports none
+    in_energies: bool  # the energies of the run contain it
+    definition: str = ""  # equal for equal biases
+    _stated_source: Source | None = field(default=None, compare=False)  # see `_source`
+    # its PLUMED inputs; the <bias> of i-PI has an entry for each force field
+    _inputs: tuple[PlumedFacts, ...] = field(default=(), compare=False)
+
+    @property
+    def _source(self) -> Source:
+        """The code that applied it. Records and pickles up to 0.6.0 have that only in the name."""
+        if self._stated_source:
+            return self._stated_source
+        if self.column == ENSEMBLE_BIAS or self.name.startswith("PLUMED"):
+            return Source.IPI
+        return STYLES.get(self.name.partition("(")[2].rstrip(")"), Source.FIX)
+
+    @property
+    def _may_be_plumed(self) -> bool:
+        return self._source in (Source.FIX_PLUMED, Source.FIX_QUORUM, Source.IPI)
+
+    def _list_actions(self) -> Iterator[tuple[PlumedFacts, Action]]:
+        """Yield the actions of PLUMED that apply it, each with its input."""
+        return ((facts, action) for facts in self._inputs for action in facts.biases)
+
+
+def encode_biases(biases: Sequence[Bias]) -> dict[str, str]:
+    """Return the attributes that hold the biases of a run in a record."""
+    public = [{k: v for k, v in vars(bias).items() if k[0] != "_"} for bias in biases]
+    details = [{"source": x._source, "inputs": [*map(vars, x._inputs)]} for x in biases]
+    stamped = _FORMAT.stamped({"biases": details})
+    return {"biases": json.dumps(public), "bias_details": json.dumps(stamped)}
+
+
+def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
+    """Return the biases in the attributes of a record; raises `QuorumError` for a newer format."""
+    public = json.loads(attributes.get("biases", "[]"))
+    if "bias_details" not in attributes:
+        return tuple(Bias(**fields) for fields in public)
+    stored = _FORMAT.check(json.loads(attributes["bias_details"]), path, "write it again")
+    return tuple(
+        Bias(**fields, _stated_source=Source(x["source"]), _inputs=(*map(_decode, x["inputs"]),))
+        for fields, x in zip(public, stored["biases"], strict=True)
+    )
+
+
+def _decode(fields: dict[str, Any]) -> PlumedFacts:
+    fields["actions"] = tuple(Action(*action) for action in fields["actions"])
+    fields["labels"] = tuple(fields["labels"])
+    return PlumedFacts(**fields)

@@ -1,0 +1,125 @@
+"""Judge the biases of a run by the actions of their PLUMED inputs."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from ..base.plumed_words import Action
+from ..base.reasons import Kind, Reason, as_reason, full_sentences
+from .bias import Bias, Source
+from .plumed import (
+    CONVERGING,
+    GROWING,
+    MOVING,
+    OF_REPLICAS,
+    TIMES_FS,
+    PlumedFacts,
+    is_frozen,
+    look_up,
+    read_number,
+)
+from .run import Run
+from .support import Support, Unsupported
+
+ALL = ""  # the label that stands for all actions
+CURE = "for metadynamics print rbias (CALC_RCT), and give --bias COLVAR:LABEL.rbias"
+
+
+def add_biases(run: Run, biases: Collection[Bias]) -> Run:
+    """Return a run with its biases, and with the actions in their inputs that are unsupported."""
+    inputs = [facts for bias in biases for facts in bias._inputs]
+    unsupported = [setting for facts in inputs for setting in _find_unsupported(facts)]
+    unread = [facts.file for facts in inputs if facts.is_updated and not facts.is_read]
+    notes = [f"{name} cannot be read, so its bias is judged by its energy alone" for name in unread]
+    return replace(
+        run,
+        notes=(*run.notes, *notes),
+        biases=tuple(bias for bias in biases if not _only_observes(bias, run)),
+        _sampling=run._sampling.add_unsupported(unsupported),
+    )
+
+
+def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
+    for action in facts.actions:
+        entry = look_up(action.name)
+        where = f"{action.name} in {facts.file}"
+        if entry.support == Support.UNSUPPORTED:
+            yield Unsupported(action.name, f"{where} {entry.meaning}")
+        elif "DOSCORE" in action.keywords:
+            yield Unsupported(action.name, f"{where} {look_up('METAINFERENCE').meaning}")
+        elif "FLYING_GAUSSIAN" in action.keywords:
+            yield Unsupported(action.name, f"FLYING_GAUSSIAN of {where} {OF_REPLICAS.meaning}")
+
+
+def _only_observes(bias: Bias, run: Run) -> bool:
+    """Return whether PLUMED applied no force, according to both its input and the run."""
+    column = run.table.get(bias.column)
+    is_read = bool(bias._inputs) and all(facts.is_read for facts in bias._inputs)
+    return is_read and not any(bias._list_actions()) and not (column and column.values.any())
+
+
+def judge_changes(
+    run: Run,
+    biases: Collection[Bias],
+    named: Collection[str] = (),
+    normalised: Collection[str] = (),
+) -> Run:
+    """Return a run with a doubt for each action whose change its weights do not allow for.
+
+    These replace the doubts of an earlier call. `biases` are all that acted. `named` are the labels
+    of the actions that are taken off, and `normalised` those whose weights are without c(t).
+    """
+    if not any(facts.is_read for bias in biases for facts in bias._inputs):
+        return run
+    doubts = []
+    for facts, action in list_changing(run, biases):
+        entry = look_up(action.name)
+        if not is_among(action, named if entry == CONVERGING else normalised):
+            fact = (
+                f"{action.name} in {facts.file} changes with time, but is taken for a static bias"
+            )
+            doubts.append(Reason(Kind.CHANGING_BIAS, fact, _advise(action)))
+    earlier = full_sentences(run, run.doubts)
+    others = [doubt for doubt in earlier if as_reason(doubt).kind != Kind.CHANGING_BIAS]
+    return replace(run, doubts=(*dict.fromkeys(doubts), *others))
+
+
+def _advise(action: Action) -> str:
+    label = action.label or "LABEL"
+    if look_up(action.name) == CONVERGING:
+        return f"take it off by --bias COLVAR:{label}.bias"
+    if look_up(action.name) == GROWING:
+        return CURE.replace("LABEL", label)
+    return "run with a bias that is held fixed, or --discard the frames in which it changes"
+
+
+def is_among(action: Action, labels: Collection[str]) -> bool:
+    """Return whether some labels have that of an action. PLUMED numbers those without one: @3."""
+    if action.label:
+        return ALL in labels or action.label in labels
+    return any(label == ALL or label.startswith("@") for label in labels)
+
+
+def list_changing(run: Run, biases: Collection[Bias]) -> list[tuple[PlumedFacts, Action]]:
+    """Return the biases of PLUMED that change during the frames of a run, each with its input."""
+    return [
+        (facts, action)
+        for bias in biases
+        for facts, action in bias._list_actions()
+        if len(run.steps) and _changes(action, facts, bias, run)
+    ]
+
+
+def _changes(action: Action, facts: PlumedFacts, bias: Bias, run: Run) -> bool:
+    if look_up(action.name) not in (GROWING, CONVERGING, MOVING) or not facts.is_updated:
+        return False
+    first_step = run.steps.min()
+    if action.name == "MOVINGRESTRAINT":  # it stays as it is after its last step
+        ends = [read_number(action, key, math.inf) for key in action.keywords if key[:4] == "STEP"]
+        return bool(first_step < max(ends, default=math.inf))
+    step_fs = TIMES_FS["ps"] if bias._source == Source.IPI else run.timestep_fs
+    end_fs = read_number(action, "UPDATE_UNTIL", math.inf) * (facts.time_fs or math.inf)
+    has_ended = first_step * (step_fs or 0.0) >= end_fs
+    return not (has_ended or is_frozen(action, facts.actions, run.steps.max()))

@@ -1,0 +1,148 @@
+"""Find biases that change with time, and the start of a run in which they change fast.
+
+The weights e^{+V/kT} undo a static bias. PLUMED's manual reweights metadynamics with rbias and OPES
+with its bias, both without the start, in which the bias is not yet quasi-static.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from ..averages.equilibration import transient
+from ..averages.timeseries import variance_of_mean
+from ..base.arrays import Array
+from ..base.reasons import Kind, Reason
+from ..base.tables import Column, fluctuates
+from .assembly import count_transient_frames
+from .bias import Source
+from .bias_actions import CURE, list_changing
+from .bias_energy import StatedBias
+from .run import Run, rms
+
+_FEWEST = 80  # frames in which a change is sought
+_DIFFERENT = 4.5  # standard errors between the first and the last quarter of a run
+_HARMLESS_KT = 0.2  # change of a bias over a run that does not count
+_UNCERTAIN_KT = 1.0  # the same for c(t), which is only an estimate, and the same for all states
+_FAST = 8.0  # rate at which c(t) changes during the start, relative to the second half of the run
+_WINDOW = 8  # frames over which a moving restraint counts as fixed
+
+
+def doubt_of_change(run: Run, stated: StatedBias | None) -> str:
+    """A sentence if the energy of a bias shows a change for which its weights do not allow.
+
+    `run` has all its biases yet. `stated` is the one to take off, if any.
+    """
+    return next(_doubts(run, stated), "")
+
+
+def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
+    normalised = stated.normalised if stated else ()
+    if list_changing(run, run.biases) and not (normalised or (stated and stated.is_opes)):
+        return  # `judge_changes` names the action
+    if stated is None:
+        for bias in run.biases:
+            has_memory = bias._source != Source.FIX
+            column = run.table.get(bias.column)
+            if has_memory and column and (unit_eV := run.unit_eV(column)):
+                yield from _drift(bias.column, column.values * unit_eV, run.kT_eV)
+    elif normalised or stated.is_opes:
+        yield from _drift_of_weights(stated, run.kT_eV)
+    else:
+        yield from _drift(stated.name, stated.weighting_eV, run.kT_eV)
+    for column in stated.columns if stated else ():
+        moves = column.name.endswith(("_cntr", "_kappa")) and fluctuates(column)
+        if moves or (stated and not stated.is_opes and _is_moving(stated, column, run.kT_eV)):
+            yield (
+                Reason(
+                    Kind.CHANGING_BIAS,
+                    f"the bias on {column.name} changes with time, but is taken for a static one",
+                    f"run with a bias that is held fixed, or {CURE}",
+                )
+            )
+
+
+def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[str]:
+    """A static bias has the same mean in all parts of a run."""
+    if len(bias_eV) < _FEWEST:
+        return
+    (first_eV, first_error), (last_eV, last_error) = map(_mean, np.array_split(bias_eV, 4)[::3])
+    change_eV, error_eV = last_eV - first_eV, float(np.hypot(first_error, last_error))
+    if abs(change_eV) > max(_DIFFERENT * error_eV, _HARMLESS_KT * kT_eV):
+        yield (
+            Reason(
+                Kind.CHANGING_BIAS,
+                f"the bias {name} changes by {change_eV / kT_eV:.2g} ± {error_eV / kT_eV:.1g} kT "
+                "during the run, but is taken for a static one",
+                f"--discard more, or {CURE}",
+            )
+        )
+
+
+def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[str]:
+    """Weights that allow for the growth of a bias have the same mean in all parts of a run."""
+    if len(stated.weighting_eV) < _FEWEST:
+        return
+    logarithms, errors = [], []
+    for part_eV in np.array_split(stated.weighting_eV, 4)[::3]:
+        mean, error = _mean(np.exp((part_eV - part_eV.max()) / kT_eV))
+        logarithms.append(np.log(mean) + part_eV.max() / kT_eV)
+        errors.append(error / mean)
+    change, error = logarithms[1] - logarithms[0], float(np.linalg.norm(errors))
+    if abs(change) > max(_DIFFERENT * error, _UNCERTAIN_KT):
+        yield (
+            Reason(
+                Kind.DRIFT,
+                f"the bias {stated.name} has not converged: c(t) of its weights changes by "
+                f"{change:.2g} ± {error:.1g} kT during the run",
+                "--discard more, or run longer",
+            )
+        )
+
+
+def _mean(series: Array) -> tuple[float, float]:
+    """Mean of a series, and its error from the scatter around a straight line."""
+    time = np.linspace(-1, 1, len(series))
+    scatter = series - time * (time @ series) / (time @ time)
+    return float(series.mean()), float(variance_of_mean(scatter)) ** 0.5
+
+
+def _is_moving(stated: StatedBias, variable: Column, kT_eV: float) -> bool:
+    """True if a bias is a parabola in a variable over a few frames, but not one function of it."""
+    every = max(1, len(variable.values) // 1000)
+    values, bias_eV = variable.values[::every], stated.weighting_eV[::every]
+    if stated.normalised or len(values) < 5 * _FEWEST or not np.isfinite(values).all():
+        return False
+    roughness_eV = rms(np.diff(bias_eV[np.argsort(values)])) / 2**0.5
+    if roughness_eV < max(0.3 * bias_eV.std(), _HARMLESS_KT * kT_eV):
+        return False
+    n = len(values) // _WINDOW * _WINDOW
+    x, windows_eV = (series[:n].reshape(-1, _WINDOW, 1) for series in (values, bias_eV))
+    x = (x - x.mean(axis=1, keepdims=True)) / np.maximum(x.std(axis=1, keepdims=True), 1e-300)
+    powers = x ** np.arange(3)
+    rest_eV = windows_eV - powers @ (np.linalg.pinv(powers) @ windows_eV)
+    # frames that follow each other closely lie on a parabola in any variable
+    are_apart = rms(np.diff(bias_eV)) > 0.5 * bias_eV.std()
+    return are_apart and bool(np.mean(rest_eV.var(axis=1) < 0.05 * windows_eV.var(axis=1)) > 0.5)
+
+
+def frames_of_filling(stated: StatedBias, kT_eV: float) -> int:
+    """Number of frames at the start in which c(t) changes fast, at most half of all."""
+    if stated.rct_eV is None or len(stated.rct_eV) < _FEWEST:
+        return 0
+    blocks = np.array_split(stated.rct_eV, min(100, len(stated.rct_eV) // 8))
+    changes_eV = np.diff([block.mean() for block in blocks], prepend=blocks[0][0])
+    # c(t) of metadynamics only rises, but has noise if it is from an energy that is a step late
+    way_eV = np.cumsum(changes_eV if stated.normalised else np.abs(changes_eV))
+    half = len(blocks) // 2
+    late_rate_eV = (way_eV[-1] - way_eV[half]) / (len(blocks) - 1 - half)
+    lead_eV = (way_eV - _FAST * late_rate_eV * np.arange(1, len(blocks) + 1))[:half]
+    end = int(np.argmax(lead_eV))
+    return sum(map(len, blocks[: end + 1])) if lead_eV[end] > 0 and way_eV[end] > kT_eV else 0
+
+
+def frames_of_start(freed: Run, stated: StatedBias) -> int:
+    """Number of frames in which a bias fills its basins, or the run without it equilibrates."""
+    filling = frames_of_filling(stated, freed.kT_eV)
+    return max(filling, transient(stated.weighting_eV), count_transient_frames(freed))

@@ -1,0 +1,228 @@
+"""The models that the clients of an i-PI run have served, and the signs that there were several.
+
+A client names its model in the extras `MODEL_KEY`. `quorum i-pi` copies that into a notice, and
+plain i-PI writes it if the input asks for it. Otherwise only the energies can show a second model.
+"""
+
+import glob
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+import numpy as np
+
+from ...averages.timeseries import variance_of_mean
+from ...base.arrays import Array
+from ...base.reasons import Kind, Reason, full_sentences
+from ...base.tables import PathLike, text_blocks, text_lines
+from ...migrations.stored_reasons import restored
+from ..run import Run
+from .files import Force, read_committee
+
+# --------------------------------------------------------------------------------------------------
+# The comments in which `quorum i-pi` tells the readers of its properties files what it has found.
+#
+# A notice is one line, ``# quorum: notice 1: {"subject": …}``, with the version of its format.
+
+_MARK = "# quorum: notice 1: "
+
+
+def format_notice(subject: str, content: Mapping[str, str]) -> str:
+    """Return the line of a notice, in ASCII."""
+    return f"{_MARK}{json.dumps({'subject': subject, **content})}\n"
+
+
+def read_notices(paths: Iterable[PathLike]) -> list[dict[str, str]]:
+    """Return the notices of some properties files, in their order."""
+    return [notice for path in paths for notice in _read_file(path)]
+
+
+def _read_file(path: PathLike) -> Iterator[dict[str, str]]:
+    for _, text in text_blocks(path, "i-PI"):
+        for line in text.split("\n") if _MARK in text else ():
+            if line.startswith(_MARK):
+                with suppress(ValueError):  # a killed run has cut it short, and the next repeats it
+                    yield json.loads(line.removeprefix(_MARK))
+
+
+def format_doubt(reason: Reason) -> str:
+    """Return the notice of a reason against all results of a run."""
+    parts = {"kind": reason.kind.value, "fact": reason.fact, "advice": reason.advice}
+    return format_notice("doubt", parts | {"level": reason.level})
+
+
+def judge_states(notices: Iterable[Mapping[str, str]], first_step: int) -> list[Reason]:
+    """Return a reason if a restart after a step has changed the temperature or the pressure."""
+    starts = [x for x in notices if x["subject"] == "state"]
+    for before, after in reversed([*pairwise(starts)]):
+        if before["state"] != after["state"] and int(after["step"]) >= first_step:
+            fact = (
+                f"at step {after['step']}, a restart changes {before['state']} to {after['state']}"
+            )
+            advice = "--discard the earlier steps, and give the RESTART as --input"
+            return [Reason(Kind.WRONG_ENSEMBLE, fact, advice, "invalid")]
+    return []
+
+
+def list_doubts(notices: Iterable[Mapping[str, str]]) -> list[Reason]:
+    """Return the reasons among some notices. Each restart repeats them, so a kind counts once."""
+    by_kind = {x["kind"]: x for x in notices if x["subject"] == "doubt"}
+    return [
+        restored(x["fact"], x["level"], kind).but(advice=x["advice"]) for kind, x in by_kind.items()
+    ]
+
+
+# --------------------------------------------------------------------------------------------------
+# The models that the clients of an i-PI run have served, and the signs that there were several.
+
+MODEL_KEY = "quorum_model"
+_MODEL = re.compile(r"(.*), SHA-256 (\w*), .*")
+_STEP = re.compile(rf"\s*#EXTRAS\({MODEL_KEY}\)# Step:\s*(\d+)")
+_FEWEST_FRAMES = 10
+_FEWEST_INDEPENDENT = 50
+_GAP = 6.0  # width of an empty range of energies, in standard deviations of those beside it
+_JUMP = 100.0  # of the conserved energy, over the lower quartile of its changes
+_ROUNDING = 1e-6  # relative, for models in single precision
+
+
+def name_model(name: str, digest: str, conditions: str) -> str:
+    """Return the value of `MODEL_KEY`, in ASCII."""
+    return f"{ascii(os.path.basename(name))[1:-1]}, SHA-256 {digest}, {conditions}"
+
+
+def identify_model(value: str) -> str:
+    """Return the part of a value of `MODEL_KEY` that is equal for copies of a model."""
+    return value.rpartition(", SHA-256 ")[2]
+
+
+def add_findings(run: Run, forces: Sequence[Force], committee_unit: str) -> Run:
+    """Return a run with the models of its clients, and with the doubts that i-PI's files raise."""
+    notices = read_notices(run.table.files)
+    doubts = [*list_doubts(notices), *judge_states(notices, int(run.steps[0]))]
+    served = _list_noticed_models(notices, int(run.steps[0])) or _list_written_models(run)
+    for models in (x for x in served if len(x) > 1):
+        fact = f"clients have served different models ({' and '.join(models)})"
+        advice = "run again with one, or --discard the steps before the last one began"
+        doubts.append(Reason(Kind.OTHER_POTENTIAL, fact, advice, "invalid"))
+    is_direct = bool(forces) and all(x.model for x in forces if x.has_members)
+    if run.committee_paths and not (served or run.table.models or is_direct):
+        advice = (
+            "if so, run again with one; `quorum i-pi` compares them, and plain i-PI names them in "
+            f"<trajectory extra_type='{MODEL_KEY}'> extras"
+        )
+        for sign in list(_list_signs(run, committee_unit))[:1]:
+            fact = f"{sign}, as if clients had served different models"
+            doubts.append(Reason(Kind.OTHER_POTENTIAL, fact, advice))
+    matches = (_MODEL.fullmatch(x) for models in served for x in models)
+    names = run.table.models or {x[2]: x[1] for x in matches if x}
+    doubts_now = (*full_sentences(run, run.doubts), *doubts)
+    return replace(run, table=replace(run.table, models=names), doubts=doubts_now)
+
+
+def _keep_distinct(values: Sequence[str]) -> list[str]:
+    return [*{identify_model(x): x for x in values}.values()]
+
+
+def _list_noticed_models(notices: Sequence[Mapping[str, str]], first_step: int) -> list[list[str]]:
+    """Return the models that have served each force field with clients, from a step on."""
+    models: dict[str, list[str]] = {}
+    for notice in (x for x in notices if x["subject"] == "client"):
+        earlier = models.get(notice["field"], []) if int(notice["step"]) > first_step else []
+        models[notice["field"]] = [*earlier, notice["model"]]
+    return [*map(_keep_distinct, models.values())]
+
+
+def _list_written_models(run: Run) -> list[list[str]]:
+    """Return the models in the extras beside the properties files, as those of one force field."""
+    values: list[str] = []
+    steps = {*run.steps.tolist()}
+    for properties in map(Path, run.table.files):
+        for path in sorted(properties.parent.glob(f"{glob.escape(properties.stem)}.*_[0-9]*")):
+            values += [x for step, x in _read_models(path).items() if step in steps]
+    return [_keep_distinct(values)] if values else []
+
+
+def _read_models(path: Path) -> dict[int, str]:
+    """Return the model of each step in a file of these extras; nothing for any other file."""
+    if not path.is_file():
+        return {}
+    with open(path, "rb") as file:
+        if not _STEP.match(file.readline(200).decode(errors="replace")):
+            return {}
+    models = {}
+    step = 0
+    for line in text_lines(path, "i-PI"):
+        if match := _STEP.match(line):
+            step = int(match[1])
+        elif _MODEL.fullmatch(line.strip()):
+            models[step] = line.strip()  # a restart writes some steps again
+    return models
+
+
+def _list_signs(run: Run, committee_unit: str) -> Iterator[str]:
+    """Yield the features of the energies that one model cannot cause."""
+    if len(run.steps) < _FEWEST_FRAMES:
+        return
+    least_eV = 1e-3 * run.kT_eV + _ROUNDING * float(np.abs(run.energies_eV).max())
+    paths = run.committee_paths[: run.n_beads]
+    if len(paths) > 1:  # all beads of a ring polymer have the same distribution
+        first_eV = _read_bead(run, paths[0], committee_unit)
+        for path in paths[1:]:
+            if are_unequal(_read_bead(run, path, committee_unit) - first_eV, least_eV):
+                yield f"the beads in {paths[0]} and {path} differ systematically in their energies"
+                return
+    mean_eV = run.energies_eV.mean(axis=1)
+    has_two_groups = _has_gap(mean_eV, max(run.kT_eV, least_eV))
+    # two phases differ in their mean energy too
+    if not has_two_groups and any(_has_gap(x - mean_eV, least_eV) for x in run.energies_eV.T):
+        yield "the differences between the members form two groups that lie far apart"
+    is_one_chain = (np.diff(run._replicas) == 0) & (np.diff(run.steps) == run.stride)
+    if run.table.has("conserved") and is_one_chain.sum() >= _FEWEST_FRAMES:
+        jumps_eV = np.abs(np.diff(run.table.energy_eV("conserved")))[is_one_chain]
+        changes_eV = np.abs(np.diff(mean_eV))[is_one_chain]
+        k = int(jumps_eV.argmax())
+        is_jump = jumps_eV[k] > max(_JUMP * np.quantile(jumps_eV, 0.25), run.kT_eV, least_eV)
+        if is_jump and changes_eV[k] > jumps_eV[k] / 2 - _GAP * np.median(changes_eV):
+            step = run.steps[1:][is_one_chain][k]
+            yield f"the conserved energy jumps by {jumps_eV[k]:.3g} eV before step {step}"
+    elif not run.exchange and has_two_groups:
+        yield "the energies form two groups that lie far apart"
+
+
+def _read_bead(run: Run, path: str, unit: str) -> Array:
+    """Return (n, 1 + K) the mean energy of a bead, and the deviations of the members from it."""
+    steps, energies_eV = read_committee(path, unit=unit)
+    energies_eV = energies_eV[np.isin(steps, run.steps)]
+    mean_eV = energies_eV.mean(axis=1, keepdims=True)
+    return np.hstack([mean_eV, energies_eV - mean_eV])
+
+
+def are_unequal(differences_eV: Array, least_eV: float) -> bool:
+    """Return whether a column of (n, m) differences keeps away from 0, on one side or on both."""
+    if len(differences_eV) < _FEWEST_FRAMES:
+        return False
+    for column in differences_eV.T:
+        variance = variance_of_mean(column)
+        # the error of a short series is too uncertain for a test
+        is_long = _FEWEST_INDEPENDENT * variance < column.var()
+        limit_eV = max(_GAP * np.sqrt(variance), column.std() / 4) if is_long else 3 * column.std()
+        if abs(column.mean()) > max(limit_eV, least_eV):
+            return True
+        if _has_gap(np.append(np.abs(column), np.zeros(_FEWEST_FRAMES)), least_eV):
+            return True
+    return False
+
+
+def _has_gap(values_eV: Array, least_eV: float) -> bool:
+    """Return whether values form two groups with a wide empty range between them."""
+    ordered_eV = np.sort(values_eV)
+    n_least = _FEWEST_FRAMES // 2
+    gaps_eV = np.diff(ordered_eV)[n_least - 1 : 1 - n_least]
+    k = n_least + int(gaps_eV.argmax())
+    spread_eV = max(ordered_eV[:k].std(), ordered_eV[k:].std())
+    return bool(gaps_eV.max() > max(_GAP * spread_eV, least_eV))

@@ -1,0 +1,695 @@
+"""Readers for files of i-PI 3.3, which need not be installed: inputs, properties, committees."""
+
+import math
+import os
+import re
+import xml.etree.ElementTree as ElementTree
+from array import array
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from xml.etree.ElementTree import Element
+
+import numpy as np
+
+from ...base import tables
+from ...base.arrays import Array, Integers
+from ...base.elements import atomic_number
+from ...base.files import read_digests
+from ...base.tables import Column, NumberRows, PathLike, Table
+from ...base.text import read_text
+from ...errors import QuorumError
+from ...units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
+from ..conditions import Trait, broken_conditions
+from ..sampling import EDGES, Sampling
+from ..support import Unsupported
+from .fields import find_unsupported
+
+# motions that sample an ensemble, or take its frames from elsewhere
+_SAMPLING = tuple("dynamics constrained_dynamics planetary atomswap alchemy replay dummy".split())
+_RAMPS = {"t_ramp": "temperature", "p_ramp": "pressure"}
+MOVING_CELL = ("npt", "nst", "scnpt")
+_WHITE_NOISE = ("langevin", "pile_l", "ffl")  # thermostats of each atom with one time, <tau>
+_DAMPING = (*_WHITE_NOISE, "gle", "nm_gle", "nm_gle_g", "cl")  # all thermostats of each atom
+# force fields whose extras may have committee_pot
+_WITH_MEMBERS = ("", "ffsocket", "ffmpi", "ffcommittee", "ffrotations", "ffcavphsocket", "ffdirect")
+
+
+@dataclass(frozen=True)
+class Force:
+    """One <force> of a system."""
+
+    name: str  # name of its force field
+    weight: float  # factor on the member energies in the extras file
+    has_members: bool  # it can write member energies
+    bias_column: str  # column with the energy of PLUMED; "" for other force fields
+    baseline_eV: float | None  # <baseline_uncertainty> of an ffcommittee
+    summed: bool  # i-PI adds its weighted members to those of other forces
+    part: str  # column with its part of the potential energy
+    model: str  # file that an <ffdirect> names, or ""
+    _is_driven_by_member: bool = False  # its energy is not the mean of its members
+
+
+@dataclass(frozen=True)
+class IpiSystem:
+    """Settings of one <system> of an i-PI input; None where the input does not state them."""
+
+    prefix: str = ""  # prefix of its files: "T300" in T300_simulation.out
+    temperature_K: float | None = None
+    timestep_fs: float | None = None
+    n_beads: int | None = None
+    pressure_bar: float | None = None
+    constant_volume: bool | None = None
+    forces: tuple[Force, ...] = ()
+    bias: tuple[str, ...] = ()  # force fields in <bias>, with weights other than 1
+    ramps: tuple[str, ...] = ()  # "temperature" or "pressure", if that changes during the run
+    problem: str = ""  # why it samples no ensemble, or ""
+    doubt: str = ""  # why its ensemble may not be canonical, or ""
+    damped: bool = False  # a thermostat acts on each atom
+    damping_time_fs: float | None = None  # its time
+    _traits: frozenset[Trait] = frozenset()
+    _n_held: float = field(default=0.0, compare=False)  # as in `Run`
+    _swapping: tuple[str, ...] = field(default=(), compare=False)  # likewise
+    _sampling: Sampling = field(default=Sampling(), compare=False)
+    _has_atomswap: bool = field(default=False, compare=False)
+    _has_gle: bool = field(default=False, compare=False)  # a thermostat has momenta of its own
+
+
+@dataclass(frozen=True)
+class IpiInput:
+    """Settings in an i-PI input; the defaults stand for no input.
+
+    Names of files are without the prefix of a system.
+    """
+
+    path: str = ""
+    systems: tuple[IpiSystem, ...] = (IpiSystem(),)  # including those of a <system_template>
+    properties: dict[str, list[str]] = field(default_factory=dict)  # columns of each file
+    committee: tuple[str, ...] = ()  # files of `committee_pot` extras, without the bead
+    exchange: str = ""  # file of i-PI's replica exchange; "" without any
+    replicas: str = ""  # file of `quorum i-pi` with the replica in each state
+    positions: tuple[str, ...] = ()  # files of positions, without bead and ending
+    _swaps: str = ""  # file of `quorum i-pi` with the counts of swaps
+
+    @property
+    def main(self) -> str | None:
+        """The only properties file, or the only one with the potential energy."""
+        names = [*self.properties]
+        if len(names) > 1:
+            potential = re.compile(r"potential\W*($|{)")
+            names = [name for name in names if any(map(potential.match, self.properties[name]))]
+        return names[0] if len(names) == 1 else None
+
+    def system_of(self, file: PathLike) -> IpiSystem:
+        """The system that wrote a file, by the prefix of its name; `IpiSystem()` if unknown."""
+        own = [s for s in self.systems if s.prefix and Path(file).name.startswith(s.prefix + "_")]
+        if own:
+            return max(own, key=lambda system: len(system.prefix))
+        return self.systems[0] if len(self.systems) == 1 else IpiSystem()
+
+    def n_atoms(self, system: IpiSystem) -> int | None:
+        """Number of atoms in the trajectory of a system; None without a trajectory."""
+        for name in self.positions:
+            file = self.file(name, system)
+            for trajectory in sorted(file.parent.glob(f"{file.name}*.xyz")):
+                with open(trajectory, "rb") as lines:
+                    first = lines.readline().strip()
+                if first.isdigit():
+                    return int(first)
+        return None
+
+    def file(self, name: str, system: IpiSystem) -> Path:
+        """Path of an output of a system, beside the input."""
+        return Path(self.path).parent / (f"{system.prefix}_{name}" if system.prefix else name)
+
+
+def read_ipi_input(path: PathLike) -> IpiInput:
+    """Read an i-PI input or RESTART file; raises `QuorumError` for another or a damaged file."""
+    content = read_text(path, "an input of i-PI")
+    try:
+        return _read(str(path), content)
+    except (ElementTree.ParseError, ValueError) as error:
+        raise QuorumError(f"{path}: cannot be read as an input of i-PI ({error})") from error
+
+
+# these functions raise ValueError, to which `read_ipi_input` adds the path
+
+
+def _read(path: str, content: str) -> IpiInput:
+    root = ElementTree.fromstring(content)
+    if root.tag != "simulation":
+        raise ValueError(f"got <{root.tag}>, expected <simulation>, the input of i-PI")
+    for element in root.iter():
+        element.attrib.update({key: value.strip() for key, value in element.items()})
+    systems = system_elements(root)
+    force_fields = {e.get("name", ""): e for e in root if e.tag.startswith("ff")}
+    output = last(root, "output")
+    if root.find("output") is None:  # i-PI's default
+        ElementTree.SubElement(output, "properties", filename="md")
+    prefix = output.get("prefix", "i-pi")
+    prefix = f"{prefix}." if prefix else ""
+    committee = tuple(
+        prefix + element.get("filename", "traj")
+        for element in output.findall("trajectory")
+        if element.get("extra_type", "") == "committee_pot" and read_own_text(element) == "extras"
+    )
+    positions = tuple(
+        prefix + element.get("filename", "traj")
+        for element in output.findall("trajectory")
+        if read_own_text(element).startswith(("positions", "x_centroid"))
+    )
+    shared = [*find_unsupported(root, skipped=("system", "system_template"))]
+    states = [_system(element, force_fields) for element in systems]
+    states = [replace(x, _sampling=x._sampling.add_unsupported(shared)) for x in states]
+    exchange = replicas = ""
+    for element in _flattened(last(root, "smotion")):
+        if element.get("mode") == "metad":
+            grows = frozenset({Trait.GROWING_BIAS})
+            (doubt,) = broken_conditions("", grows, (), has_members=False)
+            states = [replace(x, doubt=doubt, _traits=x._traits | grows) for x in states]
+        if element.get("mode") == "remd":
+            exchange = prefix + (read_own_text(last(element, "remd/swapfile")) or "remd_idx")
+            replicas = prefix + _file_of("remd", content)
+            # a RESTART has the ensembles after the exchanges
+            order = read_numbers(last(element, "remd/repindex"))
+            if sorted(order) == list(range(len(states))):
+                by_index = dict(zip(order, states, strict=True))
+                states = [replace(by_index[k], prefix=x.prefix) for k, x in enumerate(states)]
+    properties = {
+        prefix + x.get("filename", "out"): read_words(x) for x in output.findall("properties")
+    }
+    files = exchange, replicas, positions, prefix + _file_of("swaps", content)
+    return IpiInput(path, tuple(states), properties, committee, *files)
+
+
+def _file_of(task: str, content: str) -> str:
+    """The name of the output of an instruction <?quorum-TASK?>, without prefixes."""
+    named = re.search(rf"<\?quorum-{task}\b[^>]*\bfilename=[\"']([^\"']+)", content)
+    return named[1] if named else task
+
+
+def system_elements(root: Element) -> list[Element]:
+    """All <system> of a <simulation>, with those that a <system_template> makes."""
+    systems: list[Element] = []
+    for element in root:
+        systems += [element] if element.tag == "system" else _instances(element)
+    return systems
+
+
+def _instances(template: Element) -> list[Element]:
+    """Systems of a <system_template>, one for each instance."""
+    pattern = template.find("template/system")
+    if template.tag != "system_template" or pattern is None:
+        return []
+    labels = read_words(last(template, "labels"))
+    text, systems = ElementTree.tostring(pattern, encoding="unicode"), []
+    for instance in template.findall("instance"):
+        words, filled = read_words(instance), text
+        if len(words) != len(labels):
+            raise ValueError(f"<instance>: got {len(words)} words, expected {len(labels)}")
+        # in this order, as i-PI does: a label may be the beginning of another
+        for label, word in sorted(zip(labels, words, strict=True), reverse=True):
+            filled = filled.replace(label, word)
+        systems.append(ElementTree.fromstring(filled))
+    return systems
+
+
+def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
+    ensemble = last(element, "ensemble")
+    motions = _flattened(last(element, "motion"))
+    modes = [motion.get("mode", "") for motion in motions]
+    dynamics = [
+        inner
+        for motion, mode in zip(motions, modes, strict=True)
+        if mode.endswith("dynamics") and (inner := motion.find(mode)) is not None
+    ]
+    ensembles = [part.get("mode") or "nve" for part in dynamics]
+    timesteps = [_quantity(part, "timestep", "time") or ATOMIC_TIME_FS for part in dynamics]
+    others = [mode for mode in modes if mode and mode not in (*_SAMPLING, *_RAMPS)]
+    fields = [force.get("forcefield", "") for force in element.findall("forces/force")]
+    problem = f"<motion mode='{others[0]}'> samples no ensemble" if others else ""
+    heated = [*map(_is_heated, dynamics)]
+    isolated = [mode == "nve" or not bath for mode, bath in zip(ensembles, heated, strict=True)]
+    if ensembles and all(isolated) and not {"atomswap", "alchemy"} & set(modes):
+        without = " without a <thermostat>" if ensembles[0] != "nve" else ""
+        problem = f"<dynamics mode='{ensembles[0]}'> runs at constant energy{without}"
+    if {"sc", "scnpt"} & set(ensembles):
+        problem = "<dynamics mode='sc'> gives beads unequal weights, also in averages"
+    if any(force_fields[name].tag == "ffdmd" for name in fields if name in force_fields):
+        problem = "<ffdmd> drives the system by a force that changes with time"
+    if any(weight != 1 for weight in read_numbers(last(ensemble, "hamiltonian_weights"))):
+        problem = "<hamiltonian_weights> act on energies and exchanges, but on no force of i-PI"
+    beads = [last(element, tag).get("nbeads", "") for tag in ("initialize", "beads")]
+    n_beads = next((int(part) for part in beads if part.isdecimal() and int(part)), None)
+    traits = {trait for part in dynamics for trait in _traits_of(part, n_beads or 1)}
+    held = (last(x, key) for x in motions for key in ("fixatoms", "fixatoms_dof"))
+    if any(x.get("mode") == "file" or read_words(x) for x in held):
+        traits.add(Trait.HELD_ATOMS)
+    if "constrained_dynamics" in modes:
+        traits.add(Trait.CONSTRAINTS)
+    doubts = broken_conditions("", frozenset(traits), (), has_members=True)
+    if {"atomswap", "alchemy"} & set(modes):
+        traits.add(Trait.SWAPS)
+    swaps = (x for x in motions if x.get("mode") in ("atomswap", "alchemy"))
+    swapping = [name for x in swaps for name in read_words(last(x, f"{x.get('mode')}/names"))]
+    return IpiSystem(
+        element.get("prefix", ""),
+        _quantity(ensemble, "temperature", "temperature"),
+        sum(timesteps) or None,
+        n_beads,
+        _pressure(ensemble, "nst" in ensembles),
+        not set(ensembles) & set(MOVING_CELL) if ensembles else None,
+        tuple(_forces(element, force_fields)),
+        tuple(_bias(ensemble)),
+        tuple(_RAMPS[mode] for mode in modes if mode in _RAMPS),
+        problem,
+        next(iter(doubts), ""),
+        *_damping(dynamics),
+        frozenset(traits),
+        _n_held(motions),
+        tuple(dict.fromkeys(swapping)),
+        _describe_sampling(element, modes, dynamics),
+        "atomswap" in modes,
+        any("gle" in x.get("mode", "") for part in dynamics for x in part.iter("thermostat")),
+    )
+
+
+def _describe_sampling(system: Element, modes: list[str], dynamics: list[Element]) -> Sampling:
+    """Describe how a <system> samples, from the modes of its motions and their <dynamics>."""
+    barostats = [last(x, "barostat") for x in dynamics if x.get("mode") in MOVING_CELL]
+    held = [read_words(last(barostat, "hfix")) for barostat in barostats]
+    unsupported = [*find_unsupported(system)]
+    for part in (x for x in dynamics if x.get("splitting") == "baoab"):
+        barostat = last(part, "barostat")
+        if barostat in barostats and read_words(last(barostat, "hfix")) and _is_heated(barostat):
+            fact = "with splitting='baoab', the thermostat of the barostat moves what <hfix> holds"
+            unsupported.append(Unsupported("hfix", fact))
+    for motion in (x for x in system.iter("motion") if x.get("mode") == "alchemy"):
+        names = read_words(last(motion, "alchemy/names"))
+        if len({*map(atomic_number, names)} - {0}) > 1:
+            fact = f"alchemy exchanges only the masses of {', '.join(names)}, as of isotopes"
+            unsupported.append(Unsupported("alchemy", fact, "take atomswap for elements"))
+    return Sampling(
+        fixed_edges="".join(x for x in EDGES if held and all(2 * x in names for names in held)),
+        has_momenta=bool(dynamics) or not {"atomswap", "alchemy", "replay"} & {*modes},
+        is_replay="replay" in modes,
+    ).add_unsupported(unsupported)
+
+
+def _is_heated(element: Element) -> bool:
+    """Return whether there is a thermostat within an element."""
+    return any(bath.get("mode") for bath in element.iter("thermostat"))
+
+
+def _n_held(motions: list[Element]) -> float:
+    """The degrees of freedom that i-PI counts as held: those that all motions hold.
+
+    NaN if the input names a file for them.
+    """
+    held, holds_centre = [], []
+    for motion in motions:
+        if motion.get("mode", "dummy") in (*_RAMPS, "dummy"):  # these ignore their settings
+            return 0.0
+        try:
+            atoms, single = (read_numbers(last(motion, x)) for x in ("fixatoms", "fixatoms_dof"))
+        except ValueError:
+            return math.nan
+        held.append({*single, *(3 * atom + axis for atom in atoms for axis in range(3))})
+        is_free = read_own_text(last(motion, "fixcom")).upper() == "FALSE"
+        holds_centre.append(not (is_free or held[-1]))
+    return len(set.intersection(*held)) + 3 * all(holds_centre) if motions else 0.0
+
+
+def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
+    """`damped` and `damping_time_fs` of `IpiSystem`, without the thermostat of a barostat."""
+    times_fs = [
+        (_quantity(bath, "tau", "time") or 0.0) if bath.get("mode") in _WHITE_NOISE else 0.0
+        for part in dynamics
+        for outer in part.findall("thermostat")
+        for bath in _flattened(outer)
+        if bath.get("mode") in _DAMPING
+    ]
+    return bool(times_fs), min(times_fs, default=0.0) or None
+
+
+def _traits_of(dynamics: Element, n_beads: int) -> Iterator[Trait]:
+    """The ways in which some dynamics do not keep all modes at the ensemble's temperature."""
+    if dynamics.get("mode") == "nvt-cc":
+        yield Trait.FROZEN_CENTROIDS
+    baths = [inner for outer in dynamics.findall("thermostat") for inner in _flattened(outer)]
+    if n_beads > 1 and baths and all(map(_spares_inner_modes, baths)):
+        yield Trait.COLD_INNER_MODES
+    for bath in baths:
+        if any(read_numbers(last(bath, "C"))) or _quantity(bath, "pile_centroid_t", "temperature"):
+            yield Trait.MODE_TEMPERATURES
+
+
+def _spares_inner_modes(bath: Element) -> bool:
+    """Return whether a <thermostat> has no friction on the modes inside ring polymers."""
+    if bath.get("mode") in ("pile_l", "pile_g"):
+        return tables.number(read_own_text(last(bath, "pile_lambda")) or "1") == 0
+    return bath.get("mode") == "svr"
+
+
+def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Force]:
+    for index, force in enumerate(element.findall("forces/force")):
+        name = force.get("forcefield", "")
+        field = force_fields.get(name, Element(""))
+        weight = tables.number(force.get("weight", "1"))
+        weight *= sum(read_numbers(last(force, "mts_weights")) or [1.0])
+        if not weight:
+            continue
+        summed = "committee_pot" in read_words(last(force, "interpolate_extras"))
+        weight = 1.0 if summed else weight
+        baseline = None
+        if field.tag == "ffcommittee" and read_own_text(last(field, "baseline_name")):
+            baseline = _quantity(field, "baseline_uncertainty", "energy")
+        part = f"pot_component({index})"
+        column = part if field.tag == "ffplumed" else ""
+        members = field.tag in _WITH_MEMBERS
+        if field.tag == "ffdirect":
+            members = read_own_text(last(field, "pes")) in ("custom", "metatomic", "mace")
+        model = re.search(r"\bmodel\s*[:=]\s*([^\s,}]+)", read_own_text(last(field, "parameters")))
+        stated = model[1] if model else ""
+        driver = re.search(r"\bdriven_by\s*[:=]\s*\d", read_own_text(last(field, "parameters")))
+        yield Force(name, weight, members, column, baseline, summed, part, stated, bool(driver))
+
+
+def _bias(ensemble: Element) -> Iterator[str]:
+    weights = read_numbers(last(ensemble, "bias_weights"))
+    for k, force in enumerate(ensemble.findall("bias/force")):
+        weight = weights[k] if k < len(weights) else 1.0
+        if weight:
+            name = force.get("forcefield", "")
+            yield name if weight == 1 else f"{weight:g} {name}"
+
+
+def _pressure(ensemble: Element, by_stress: bool) -> float | None:
+    """Pressure in bar of an <ensemble>: its <pressure>, or its <stress> if that is isotropic."""
+    if ensemble.find("stress") is None or (ensemble.find("pressure") is not None and not by_stress):
+        return _quantity(ensemble, "pressure", "pressure")
+    stress = last(ensemble, "stress")
+    unit_bar = ipi_unit("pressure", stress.get("units", "")) or 0
+    tensor = unit_bar * np.reshape(read_numbers(stress), (3, 3))
+    pressure = float(np.trace(tensor)) / 3
+    return pressure if np.allclose(tensor, pressure * np.eye(3), 1e-6, 0) else None
+
+
+def last(element: Element, path: str) -> Element:
+    """The last element of that name, which i-PI uses; an empty one if there is none."""
+    return [Element(path), *element.findall(path)][-1]
+
+
+def _flattened(element: Element) -> list[Element]:
+    """A <motion>, <smotion> or <thermostat>, or those inside a ``multi``."""
+    return [inner for inner in element.iter(element.tag) if inner.get("mode") != "multi"]
+
+
+def read_own_text(element: Element) -> str:
+    """Text of an element without that of its children."""
+    return "".join([element.text or "", *(child.tail or "" for child in element)]).strip()
+
+
+def read_words(element: Element) -> list[str]:
+    """Words of an array such as "[ a, b ]"; none for an empty element."""
+    text = read_own_text(element)
+    if not text:
+        return []
+    inside = re.search(r"\[([^\]]*)\]", text)
+    if inside is None:
+        raise ValueError(f"<{element.tag}>: got {text!r:.60}, expected a list [ …, … ]")
+    words = [word.strip(" \n\t'") for word in inside[1].split(",")]
+    return [] if words == [""] else words
+
+
+def read_numbers(element: Element) -> list[float]:
+    return [tables.number(word) for word in read_words(element)]
+
+
+def _quantity(parent: Element, tag: str, kind: str) -> float | None:
+    """The number in a tag, in K, fs, eV or bar; None if it is missing, or i-PI's "unset"."""
+    if parent.find(tag) is None:
+        return None
+    element = last(parent, tag)
+    value, unit = tables.number(read_own_text(element)), element.get("units", "")
+    factor = ipi_unit(kind, unit)
+    if factor is None:
+        known = ", ".join(IPI_UNITS[kind])
+        raise ValueError(f"<{tag}>: got units {unit!r}, expected one of {known}")
+    if kind == "pressure" and math.isnan(value):
+        return None
+    if kind == "temperature" and (value == 0 or (value == -1 and factor == ipi_unit(kind, ""))):
+        return None
+    if not math.isfinite(value) or (kind != "pressure" and value <= 0):
+        raise ValueError(f"<{tag}>: got {value:g}, expected a positive number")
+    if kind == "temperature" and _without_unit(element) >= _HOTTEST:
+        raise ValueError(f"{_in_words(kind, element)}, and run it again")
+    return value * factor
+
+
+# --- Quantities without their unit ----------------------------------------------------------------
+# i-PI reads a bare number in atomic units, and a RESTART has only those. People who forget a unit
+# mean K, fs or GPa. Real atoms have temperatures of 1e-4 to 0.03 atomic units (30 to 10⁴ K),
+# pressures up to 1e-3 (30 GPa) and time steps of 5 to 100. Toy systems of light particles may have
+# any values.
+
+LIGHTEST_ATOM = 900.0  # in electron masses: half a proton
+_HOTTEST = 10.0  # highest temperature of any run, in atomic units: 3·10⁶ K
+
+
+def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
+    """Find the quantities of a <system> that probably lack their unit.
+
+    Returns for each a sentence that names the unit to write, and True if the value is impossible in
+    atomic units. `lightest` is the mass of the lightest particle, in electron masses.
+    """
+    doubts: list[tuple[str, bool]] = []
+
+    def judge(kind: str, element: Element, usual: float, impossible: float, least: bool) -> None:
+        """`usual` limits the usual values; `impossible` times beyond it, none is possible."""
+        value = _without_unit(element)  # -1 K stands for none
+        if (value := abs(value) if kind == "pressure" else value) > 0:
+            excess = usual / value if least else value / usual
+            if excess > 1:
+                doubts.append((_in_words(kind, element), excess >= impossible))
+
+    if lightest < LIGHTEST_ATOM:
+        return []
+    ensemble = last(system, "ensemble")
+    start = system.findall("initialize/velocities[@mode='thermal']")
+    for element in (last(ensemble, "temperature"), *start):
+        judge("temperature", element, 0.1, _HOTTEST / 0.1, least=False)
+    for tag in ("pressure", "stress"):
+        judge("pressure", last(ensemble, tag), 2e-3, 500.0, least=False)
+    # a RESTART has no <initialize>, and its times had their units once
+    for dynamics in system.iter("dynamics") if system.find("initialize") is not None else ():
+        judge("time", last(dynamics, "timestep"), 5.0, 100.0, least=True)
+        step = max(5.0, (_quantity(dynamics, "timestep", "time") or 0.0) / ATOMIC_TIME_FS)
+        for bath in dynamics.iter("thermostat"):  # even a very strong one is canonical
+            judge("time", last(bath, "tau"), 10 * step, math.inf, least=True)
+        for barostat in dynamics.iter("barostat"):
+            judge("time", last(barostat, "tau"), 20 * step, 20.0, least=True)
+    return doubts
+
+
+def _without_unit(element: Element) -> float:
+    """The number in an element without units, or the largest of several; 0 if there is none."""
+    if element.get("units", "").strip() not in ("", "automatic"):
+        return 0.0
+    text = read_own_text(element)
+    numbers = read_numbers(element) if "[" in text else [tables.number(text or "0")]
+    return max(numbers, key=abs, default=0.0)
+
+
+def _in_words(kind: str, element: Element) -> str:
+    unit, short = {
+        "temperature": ("kelvin", "K"),
+        "pressure": ("gigapascal", "GPa"),
+        "time": ("femtosecond", "fs"),
+    }[kind]
+    value = _without_unit(element)
+    size = value * (ipi_unit(kind, "") or 0.0) / (ipi_unit(kind, unit) or 1.0)
+    return f"<{element.tag}> {value:g} without units is {size:.2g} {short}; write units='{unit}'"
+
+
+# --- Output ---------------------------------------------------------------------------------------
+
+# "# column   4     --> potential{electronvolt} : help", "# cols.    8-13  --> cell_h{angstrom} : …"
+_COLUMN = re.compile(
+    r"#\s*(?:column|cols\.)\s+(\d+)(?:\s*-\s*(\d+))?\s*-->\s*(.*?)\s*(?:\s:\s.*)?$"
+)
+_UNIT = re.compile(r"\{\s*([^}]*?)\s*\}")
+# " #EXTRAS(committee_pot)# Step:         5"; older versions of i-PI add " Bead: 0"
+_EXTRAS = re.compile(r"\s*#EXTRAS(?:\(([^)]*)\))?#\s*Step:\s*(\d{1,18})\b")
+
+# i-PI's properties by the dimension of their units
+ENERGIES = tuple(
+    "potential bead_potentials potential_opsc potential_tdsc pot_component pot_component_raw "
+    "conserved interaction_energy ensemble_bias spring kinetic_md kinetic_cv kinetic_td "
+    "kinetic_prsc kinetic_tdsc kinetic_opsc kinetic_tens kinetic_ij virial_fq ti_pot".split()
+)
+PRESSURES = tuple(
+    "ensemble_pressure vir_component vir_component_raw stress_md pressure_md kstress_md virial_md "
+    "stress_cv pressure_tdsc vir_tdsc kstress_tdsc pressure_cv kstress_cv virial_cv".split()
+)
+# units that are kept for each dimension; others are converted to the first
+_KINDS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
+    "time": (("time",), ("picosecond", "femtosecond", ATOMIC_UNIT)),
+    "temperature": (("temperature", "ensemble_temperature"), ("kelvin",)),
+    "volume": (("volume",), ("angstrom3", ATOMIC_UNIT)),
+    "length": (("cell_h", "r_gyration", "atom_x", "atom_x_path"), ("angstrom", ATOMIC_UNIT)),
+    "energy": (ENERGIES, f"electronvolt {ATOMIC_UNIT} millielectronvolt kelvin kiloj/mol".split()),
+    "pressure": (
+        PRESSURES,
+        f"megapascal gigapascal {ATOMIC_UNIT} bar atmosphere pascal ev/ang3".split(),
+    ),
+}
+
+
+def read_properties(path: PathLike) -> Table:
+    """Read an i-PI properties file; raises `QuorumError` for another or a damaged file."""
+    comments, table = tables.read_rows(path, "i-PI")
+    places: dict[int, tuple[str, str, int]] = {}  # name, unit, last column; by the first column
+    models: dict[str, str] = {}
+    for text in comments:
+        digests = read_digests(text.removeprefix("# "))
+        if match := _COLUMN.match(text):
+            unit = _UNIT.search(match[3])
+            name, written = _UNIT.sub("", match[3]).strip(), unit[1] if unit else ""
+            place = name, written, int(match[2] or match[1])
+            if places.setdefault(int(match[1]), place) != place:
+                raise QuorumError(f"{path}: has other columns after a restart; cut it there")
+        elif digests and models and digests.keys() != models.keys():
+            raise QuorumError(f"{path}: another model drove after a restart; cut it there")
+        models = digests or models
+    width = max((last for *_, last in places.values()), default=0)
+    if width != table.shape[1]:
+        raise QuorumError(
+            f"{path}: has no header '# column 1 --> step' of i-PI, or one for {width} numbers in a "
+            f"row, but rows of {table.shape[1]}; restart a run with the same <properties>"
+        )
+    clock = [first - 1 for first, (name, *_) in places.items() if name == "step"]
+    if clock:
+        table = tables.taken(table, tables.current_branch(table[:, clock[0]], path))
+    columns, aliases = [], {}
+    for first, (name, written, last) in places.items():
+        plain, factor = _kept_unit(name, written)
+        values = table[:, first - 1] if first == last else table[:, first - 1 : last]
+        columns.append(Column(name, plain, values if factor == 1 else values * factor))
+        aliases[f"{name}{{{written}}}"] = f"{name}{{{plain}}}"
+    how_to_add = "add {} to <properties> in the i-PI input"
+    return Table((str(path),), columns, how_to_add, aliases, models)
+
+
+def _kept_unit(name: str, unit: str) -> tuple[str, float]:
+    """Unit of a column, and the factor that converts the numbers of the file to it."""
+    for kind, (names, kept) in _KINDS.items():
+        if name.split("(")[0] in names and (unit or ATOMIC_UNIT) not in kept:
+            size, first = ipi_unit(kind, unit), ipi_unit(kind, kept[0])
+            if size and first:
+                return kept[0], size / first
+    return unit or ATOMIC_UNIT, 1.0
+
+
+def read_committee(
+    paths: PathLike | Sequence[PathLike], *, unit: str = "hartree"
+) -> tuple[Integers, Array]:
+    """Read steps (n,) and member energies (n, K) in eV from extras files, averaged over beads.
+
+    ``<trajectory extra_type='committee_pot'>extras</trajectory>`` writes them, in Hartree. Raises
+    `QuorumError` for an unknown unit, or files that are not such extras of one run.
+    """
+    steps, energies_eV = read_orientations(paths, unit)
+    if energies_eV.shape[1] > 2:  # two are a structure and its inversion
+        raise QuorumError(
+            f"{paths}: has {energies_eV.shape[1]} orientations of <ffrotations> in a step, whose "
+            "weights it does not say; read it with its properties, by `load_run`"
+        )
+    return steps, energies_eV[:, 0] if energies_eV.shape[1] == 1 else energies_eV.mean(axis=1)
+
+
+def read_orientations(paths: PathLike | Sequence[PathLike], unit: str) -> tuple[Integers, Array]:
+    """Read as `read_committee` does, but energies (n, m, K) of the m rows in each step."""
+    factor = tables.energy_unit_eV(unit)
+    if factor is None:
+        raise QuorumError(f"committee unit: got {unit!r}, expected an energy unit (hartree, …)")
+    files: list[PathLike] = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
+    steps, total = _read_extras(files[0])
+    for path in files[1:]:
+        bead_steps, bead = _read_extras(path)
+        if bead.shape[1:] != total.shape[1:]:
+            n, expected = (math.prod(x.shape[1:]) for x in (bead, total))
+            raise QuorumError(f"{path}: has {n} members, not {expected}; give the beads of one run")
+        here, there = tables.match_steps((str(files[0]), steps), (str(path), bead_steps))
+        steps, total = steps[here], tables.taken(total, here)
+        total += tables.taken(bead, there)
+    total *= factor / len(files)
+    return steps, total
+
+
+def _read_extras(path: PathLike) -> tuple[Integers, Array]:
+    """Steps and member energies (n, m, K) of one bead, in the unit of the file.
+
+    Each step has one row, or with <ffrotations> one for each of its m orientations.
+    """
+    steps, n_rows = array("q"), 0
+    n_each = 1  # the first step sets it
+    rows = NumberRows(path, "members as in its first row")
+    for first, text in tables.text_blocks(path, "i-PI"):
+        energies: dict[int, str] = {}  # by the numbers of their lines
+        for line_number, line in enumerate(text[:-1].split("\n"), first):
+            match = _EXTRAS.match(line) if "#" in line else None
+            if match and match[1] not in (None, "committee_pot"):
+                raise QuorumError(
+                    f"{path}, line {line_number}: holds the extras {match[1]!r}, expected "
+                    "'committee_pot' (<trajectory extra_type='committee_pot'>extras</trajectory>)"
+                )
+            if match:
+                steps.append(int(match[2]))
+            elif line.strip() and "#" not in line:
+                energies[line_number] = line
+                n_rows += 1
+                n_each = n_rows if len(steps) == 1 else n_each
+            # only the last step may lack rows: the run was cut short while writing them
+            if not n_each * (len(steps) - 1) <= n_rows <= n_each * len(steps):
+                rows_of_step = "a row" if n_each == 1 else f"{n_each} rows"
+                raise QuorumError(
+                    f"{path}, line {line_number}: expected lines '#EXTRAS(committee_pot)# Step: "
+                    f"10' of i-PI, and {rows_of_step} of energies after each"
+                )
+        rows.add_many(energies)
+    complete = np.array(steps[: n_rows // n_each], dtype=np.int64)
+    keep = tables.current_branch(complete, path)
+    values = rows.finish()
+    by_step = values[: n_each * len(complete)].reshape(len(complete), n_each, values.shape[1])
+    return complete[keep], tables.taken(by_step, keep)
+
+
+def read_states(path: PathLike) -> tuple[list[str], Integers, Integers] | None:
+    """Read the history of a replica exchange by i-PI or `quorum i-pi`; None without any.
+
+    Returns the names of the states (if the header has them), the steps (m,) of the exchanges, and
+    the numbers (m, S) of the states, or replicas, after each.
+    """
+    if not os.path.isfile(path) or not os.path.getsize(path):
+        return None
+    comments, numbers = tables.read_rows(path, "i-PI")
+    names = [text.split()[2:] for text in comments if text.startswith("# step ")]
+    table = tables.whole_numbers(path, "step", numbers)
+    table = table[tables.current_branch(table[:, 0])]
+    return names[0] if names else [], table[:, 0], table[:, 1:]
+
+
+def replicas_at(
+    history: tuple[list[str], Integers, Integers] | None,
+    system: IpiSystem,
+    index: int,
+    steps: Integers,
+) -> Integers | None:
+    """The replicas in a system of `quorum i-pi` at some steps, if the history has that system."""
+    name = system.prefix or f"state{index}"
+    if not history or name not in history[0]:
+        return None
+    names, exchange_steps, replicas = history
+    latest = np.maximum(np.searchsorted(exchange_steps, steps, "right") - 1, 0)
+    return replicas[latest, names.index(name)]

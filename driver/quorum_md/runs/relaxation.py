@@ -1,0 +1,264 @@
+"""Tests of the length of a run against its slowest motion, which one observable may not show.
+
+A short run sees only vibrations, and its sampling error is then too small. So the whole run is
+judged by its slowest column, by how far its atoms have moved, and by how often they were swapped.
+tests/benchmarks/short_runs measures how well these limits do on real runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, NamedTuple, TypeVar
+
+import numpy as np
+
+from ..averages.free_energy import FreeEnergies
+from ..averages.reweighting import Reweighted
+from ..averages.timeseries import block_length, block_means
+from ..averages.verdict import INDEPENDENT_DOUBTFUL
+from ..base.arrays import Array, Integers
+from ..base.elements import atomic_number
+from ..base.reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
+from ..migrations.pickles import Restorable
+from .swaps import Turnover, of_median_row, rank_turnover
+
+_OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
+_TRANSIENT = 0.5  # longest one, over the rest of the run
+_UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
+_WIDENING = 10.0  # over the number of independent frames, it is added to the factor of an error
+_LONG = 100.0  # independent frames from which errors are not widened
+LEAST_SWAPS = 1.0  # accepted for each atom
+_SWAPS_FOR_CELL = 0.2  # the cell depends less on the order
+# mean square displacements, in squared atomic spacings
+_PLATEAU = 0.15  # largest one of vibrations
+_GROWTH = 0.25  # largest relative change of a plateau from the first to the last quarter of a run
+_SIGNIFICANT = 4.0  # least such change, in standard errors; it is noisy for an element of few atoms
+LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
+FEWEST_ROWS = 16
+_UNCOUNTED = Reason(
+    Kind.UNCOUNTED_SWAPS,
+    "the run does not show whether each element was swapped, so its chemical order may be frozen",
+    "give its trajectory, or print the counts (f_ID[8*] of fix quorum/swap, f_ID[2] of atom/swap, "
+    "f_ID[*] of sgcmc)",
+)
+_Judged = TypeVar("_Judged", Reweighted, FreeEnergies)
+
+
+class Motion(NamedTuple):
+    """How the atoms of one element, or of one group, have moved in a run."""
+
+    name: str
+    state: Literal["vibrates", "creeps", "flows", "unknown"]
+    moved: float  # growth of their mean square displacement, in squared atomic spacings
+    amplitude2: float = 0.0  # that displacement early in the run; 0 if it is not known
+
+
+def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:
+    """Judge a mean square displacement (n,). Its origin may precede it, or be set anew."""
+    squares = displacements_A2 / min(np.cbrt(volume_per_atom_A3), LARGEST_SPACING_A) ** 2
+    parts = np.split(squares, 1 + np.flatnonzero(squares[1:] < 0.01 * squares[:-1]))
+    moved = float(sum(part[-len(part) // 16 :].mean() - part[0] for part in parts))
+    if moved >= 1:
+        return Motion(name, "flows", moved)
+    longest = max(parts, key=len)
+    if (n := len(longest)) < FEWEST_ROWS:
+        return Motion(name, "unknown", moved)
+    early, late = longest[n // 16 : n // 4].mean(), longest[-n // 4 :].mean()
+    if late - early > max(_GROWTH * min(early, _PLATEAU), _SIGNIFICANT * _measure_noise(longest)):
+        return Motion(name, "creeps", max(moved, float(late - early)), float(early))
+    return Motion(name, "vibrates" if late < _PLATEAU else "unknown", moved, float(early))
+
+
+def _measure_noise(squares: Array) -> float:
+    """Return the error of the difference between means over three and four sixteenths of a series.
+
+    It comes from the steps between neighbouring parts, to which a steady growth adds nothing.
+    """
+    steps = np.diff([part.mean() for part in np.array_split(squares, 16)])
+    return float(np.sqrt(steps.var(ddof=1) / 2 * (1 / 3 + 1 / 4)))
+
+
+def typical_motions(
+    replicas: Integers, along: Callable[[int], tuple[Motion, ...]]
+) -> tuple[Motion, ...]:
+    """The motions along the replica of the median row, among the rows (n,) of a state."""
+
+    def rank(motions: tuple[Motion, ...]) -> tuple[float, bool]:
+        least = min((x.moved for x in motions if x.state == "creeps"), default=math.inf)
+        return least, bool(motions) and all(x.state != "unknown" for x in motions)
+
+    return of_median_row(replicas, along, rank)
+
+
+def independent_frames(slow: Array, fast: Array) -> Array:
+    """(a,) independent frames of columns (n, a), less their parts that follow `fast` (n, b).
+
+    The autocorrelation is summed up to its first zero, so that an oscillation gains nothing.
+    """
+    slow, fast = ((x - x.mean(axis=0)) / x.std(axis=0) for x in (slow, fast))
+    rest = slow - fast @ np.linalg.lstsq(fast, slow, rcond=None)[0]
+    rest = np.where(rest.std(axis=0) > 0.01, rest, slow)  # else only rounding errors are left
+    n = len(rest := block_means(rest, block_length(len(rest))))
+    covariances = np.fft.irfft(np.abs(np.fft.rfft(rest, 2 * n, axis=0)) ** 2, axis=0)[:n]
+    sums = [x[: np.argmax(x <= 0)].sum() / max(x[0], 1e-300) for x in covariances.T]
+    return np.asarray(n / np.maximum(1.0, 2 * np.array(sums) - 1))
+
+
+@dataclass(frozen=True)
+class Relaxation(Restorable):
+    """The slow motions of a run: its slowest column, diffusion and swaps."""
+
+    n_rows: int  # that are averaged, in all pooled runs
+    n_steps: int  # that these rows span in one run
+    n_discarded_steps: int
+    slowest: str = ""  # name of the column with the fewest independent frames
+    independent: float = math.inf  # their number in one run
+    motions: tuple[Motion, ...] = ()
+    swaps: float = math.inf  # accepted for each atom; NaN if the run does not count them
+    tried_swaps: float = math.inf  # for each atom
+    n_runs: int = 1
+    has_transient: bool = False  # the discarded steps were found to differ from the rest
+    where: str = ""  # its state, if runs of several states are pooled: "300 K"
+    rarest: Turnover = Turnover()
+    is_exchange: bool = False  # motions and `rarest` are then those along a typical replica
+
+    @property
+    def lacks_counts(self) -> bool:
+        """True if atoms may swap, but the run does not show how often those of each element did."""
+        return math.isnan(self.rarest.per_atom)
+
+    @property
+    def is_solid(self) -> bool:
+        """True if the run shows that all of its atoms only vibrate."""
+        return {motion.state for motion in self.motions} == {"vibrates"}
+
+    @property
+    def is_liquid(self) -> bool:
+        """True if the run shows that all of its atoms flow."""
+        return {motion.state for motion in self.motions} == {"flows"}
+
+    def judged(self, result: _Judged, is_of_cell: bool = False) -> _Judged:
+        """A result with one reason on the length of the run at most, which names the steps needed.
+
+        `is_of_cell` says that the observable is a function of the cell. The sampling error of an
+        average is widened if the run has few independent frames.
+        """
+        own: list[Reason] = [
+            as_reason(x) for x in full_reasons(result) if kind_of(x) == Kind.SHORT_RUN
+        ]
+        frames: float = self.independent * self.n_runs
+        if isinstance(result, Reweighted):  # it may be known in a part of the rows only
+            frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
+        result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
+        found = [*own, *self._shortfalls(is_of_cell)]
+        unseen = [*self._unseen(frames)]
+        if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
+            result = doubted(result, _UNCOUNTED)
+        if not (found or unseen):
+            return result
+        reason = own[0] if own else max(found or unseen, key=lambda x: x.shortfall)
+        # the estimate from a short run is noisy, and mostly too low
+        steps = 2 * max(x.shortfall for x in found + unseen) * self.n_steps
+        advice = advice_in_steps(steps + self.n_discarded_steps)
+        if self.n_runs > 1:
+            advice += " in each run"
+        if self.where and not (own or self.is_exchange):
+            advice += f" at {self.where}"
+        if not own and reason.advice:
+            advice += f" ({reason.advice})"
+        others = [x for x in result.reasons if x not in own]
+        reason = Reason(reason.kind, reason.fact, advice, reason.level, steps)
+        return doubted(replace(result, reasons=others), reason)
+
+    def _shortfalls(self, is_of_cell: bool) -> Iterator[Reason]:
+        limit = _OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL
+        if self.independent < limit:
+            fact = (
+                f"the slowest column, {self.slowest}, has only {self.independent:.1f} independent "
+                f"frames (limit {limit:.0f})"
+            )
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=limit / self.independent)
+        # it may also have left the right state, for one that it does not leave in time
+        if self.has_transient and (ratio := self.n_discarded_steps / self.n_steps) > _TRANSIENT:
+            fact = f"the first {100 * ratio / (1 + ratio):.0f} % of the run differ from the rest"
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=ratio / _TRANSIENT)
+        for name, state, moved, _ in self.motions:
+            if state == "creeps":
+                fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
+                unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"
+                yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
+        limit = _SWAPS_FOR_CELL if is_of_cell else LEAST_SWAPS
+        swaps = np.fmin(self.swaps, self.tried_swaps)
+        subject = f"an atom was swapped {'at most' if math.isnan(self.swaps) else 'only'}"
+        if self.rarest.per_atom < swaps:
+            swaps = self.rarest.per_atom
+            subject = f"an atom of {self.rarest.element} was swapped only"
+        if swaps < limit:
+            along = " along a typical replica" if self.is_exchange else ""
+            fact = f"{subject} {swaps:.2g} times{along} (limit {limit:g})"
+            instead = "or add hotter states" if self.is_exchange else "or try more swaps in a step"
+            yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
+
+    def _unseen(self, frames: float) -> Iterator[Reason]:
+        is_unseen = not self.motions or any(motion.state == "unknown" for motion in self.motions)
+        if is_unseen and frames < _UNSEEN:
+            fact = (
+                f"there are {frames:.0f} independent frames, and a run that does not show whether "
+                f"atoms vibrate or flow needs {_UNSEEN:.0f}"
+            )
+            instead = "or give a trajectory of all atoms"
+            yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
+
+
+def _widened(result: _Judged, n_independent: float) -> _Judged:
+    """Widen the sampling errors of an average over a short run, by 40 % at most.
+
+    The runs that pass the limits narrowly are those that underestimate their correlation time.
+    """
+    if isinstance(result, FreeEnergies) or n_independent >= _LONG:
+        return result
+    factor = 1 + _WIDENING * (1 / max(n_independent, INDEPENDENT_DOUBTFUL) - 1 / _LONG)
+    return replace(
+        result,
+        statistical_error=factor * result.statistical_error,
+        members_statistical_error=factor * result.members_statistical_error,
+    )
+
+
+def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
+    """The relaxation of runs of one state, which is that of their median row.
+
+    Runs that differ only in their seed share their transient, so that their lengths do not add.
+    """
+    parts = sorted(parts, key=lambda part: (part.n_steps, part.independent))
+    rows = np.cumsum([part.n_rows for part in parts])
+    typical = parts[np.searchsorted(rows, rows[-1] / 2)]
+    rarest = of_median_row(
+        np.repeat(np.arange(len(parts)), [part.n_rows for part in parts]),
+        lambda k: parts[k].rarest,
+        rank_turnover,
+    )
+    return replace(typical, n_rows=int(rows[-1]), n_runs=len(parts), rarest=rarest)
+
+
+def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
+    """The relaxation of a pool, from the weight and the relaxation of each of its states.
+
+    It is that of the state which falls shortest among those that carry the weight: a run that has
+    not relaxed passes its bias on, however long the others are.
+    """
+
+    def rank(state: tuple[float, Relaxation]) -> tuple[float, bool, float]:
+        weight, own = state
+        shortfall = max((x.shortfall for x in own._shortfalls(False)), default=0.0)
+        return shortfall, own.lacks_counts, weight
+
+    return max(states, key=rank)[1] if states else None
+
+
+def advice_in_steps(n_steps: float) -> str:
+    """The advice to run this long, rounded up to one significant digit."""
+    unit = 10 ** int(math.log10(max(n_steps, 1.0)))
+    return f"run longer, at least {math.ceil(n_steps / unit) * unit} steps"

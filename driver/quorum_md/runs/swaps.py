@@ -1,0 +1,91 @@
+"""How often the atoms of each element were swapped, along each replica.
+
+A sum over the elements hides one that never moves, and a sum over the replicas one that is frozen.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+
+from ..base.arrays import Array, Integers
+from ..migrations.pickles import Restorable
+
+_T = TypeVar("_T")
+
+
+class Turnover(NamedTuple):
+    """The accepted swaps of the element that has the fewest."""
+
+    per_atom: float = math.inf  # NaN if they are not counted
+    element: str = ""
+
+
+UNCOUNTED = Turnover(math.nan)
+
+
+@dataclass(frozen=True)
+class SwapHistory(Restorable):
+    """Accepted swaps in n intervals of a run, or of all states of a replica exchange."""
+
+    elements: tuple[str, ...]  # (E,) symbols, or names such as "type 2"
+    steps: Integers  # (n,) at which the intervals end
+    replicas: Integers  # (n,)
+    per_atom: Array  # (n, E) swaps in the interval, over the atoms of the element
+
+    def turnover(self, steps: Integers, replicas: Integers) -> Turnover:
+        """The turnover while a state wrote rows (m,), along the replica of its median row."""
+        is_during = (steps.min() < self.steps) & (self.steps <= steps.max())
+
+        def along(replica: int) -> Turnover:
+            sums = self.per_atom[is_during & (self.replicas == replica)].sum(axis=0)
+            return min(map(Turnover, sums.tolist(), self.elements))
+
+        return of_median_row(replicas, along, rank_turnover)
+
+
+def rank_turnover(turnover: Turnover) -> float:
+    """The key by which turnovers are sorted; one that is not counted comes first."""
+    return -1.0 if math.isnan(turnover.per_atom) else turnover.per_atom
+
+
+def of_median_row(replicas: Integers, along: Callable[[int], _T], key: Callable[[_T], Any]) -> _T:
+    """The median, by `key`, of a property of the replicas (n,) that a state has in its rows."""
+    numbers, n_rows = np.unique(replicas, return_counts=True)
+    found = sorted(zip(map(along, numbers), n_rows, strict=True), key=lambda x: key(x[0]))
+    return found[int(np.searchsorted(np.cumsum([n for _, n in found]), len(replicas) / 2))][0]
+
+
+def make_history(
+    chains: Iterable[tuple[Integers, Integers, Mapping[str, Array]]],
+) -> SwapHistory | None:
+    """Join chains of swaps; None if none has counts.
+
+    Each has the steps (n,) and replicas (n,) of its rows, and the running counts per atom (n,) of
+    each element.
+    """
+    counted = [chain for chain in chains if chain[2]]
+    if not counted:
+        return None
+    elements = tuple(dict.fromkeys(name for *_, counts in counted for name in counts))
+    parts = []
+    for steps, replicas, counts in counted:
+        totals = np.column_stack([counts.get(name, np.zeros(len(steps))) for name in elements])
+        changes = np.diff(np.where(np.isfinite(totals), totals, np.nan), axis=0)
+        parts.append((steps[1:], replicas[1:], np.fmax(changes, 0)))  # a restart may count anew
+    steps, replicas, per_atom = map(np.concatenate, zip(*parts, strict=True))
+    return SwapHistory(elements, steps, replicas, per_atom)
+
+
+def find_rarest(per_atom: Mapping[str, float], swapping: Sequence[str]) -> Turnover:
+    """The turnover of a trajectory, from the changes of all its elements.
+
+    `swapping` are those that may swap, or empty for all. If the run has other names for them, they
+    are taken to be the ones that changed most.
+    """
+    ranked = sorted((Turnover(n, name) for name, n in per_atom.items()), reverse=True)
+    return min([x for x in ranked if x.element in swapping] or ranked[: len(swapping) or None])
