@@ -544,7 +544,7 @@ def add_phases(parser: Parser, add: Add) -> None:
     one("--submit", action="store_true", help="with [dft]: exit once a batch of jobs is queued")
     add("--ranks", metavar="N", help="MPI ranks to start, or auto [as in [run]]; not with [dft]")
     add("--dft", action="store_true", help="with --check: time one calculation, estimate the cost")
-    add("--json", **_SHARED["--json"], nargs="?", const="-")
+    add_shared(add, "--json")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")
     add_shared(add, "--report")
     add_diagram_view(parser)
@@ -591,7 +591,7 @@ def _add_pin_analyse(parser: Parser, add: Add) -> None:
       quorum pin analyse pin.toml
       quorum pin analyse pin --plot melting.pdf --json melting.json
     """
-    add("--json", **_SHARED["--json"], nargs="?", const="-")
+    add_shared(add, "--json")
     add_figure(add, "draw Δμ(T) or the liquidus: .png, .pdf or .svg")
     add("--discard", **_SHARED["--discard"] | {"help": "rows to drop at the start"})
     stress = "largest lateral stress [enough to shift T_m by 1/400]"
