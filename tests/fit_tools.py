@@ -80,6 +80,6 @@ def fitted_trainee(batch: TrainingBatch, sizes: tuple = (6, 2, 10, 4, (16, 16)))
 
     trainee = Trainee(DensityNet(2, *sizes))
     single = copy.copy(batch)
-    single._vectors = batch._vectors.float()
+    single.vectors = batch.vectors.float()
     trainee.initialise([single], torch.Generator().manual_seed(0))
     return trainee.double()

@@ -81,7 +81,7 @@ def read_result(work: Path) -> dict[str, Any]:
     if not diagram.transitions:
         return {"verdict": "none"}
     (found,) = diagram.transitions
-    crystal = diagram._fitted.get_runs("crystal")
+    crystal = diagram.fitted.get_runs("crystal")
     phonons_kT = crystal.phase.n_atoms * crystal.measure_phonon_term_kT(min(crystal.anchors))
     return {
         "verdict": found.verdict,

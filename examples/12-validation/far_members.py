@@ -189,13 +189,13 @@ def read_result(job: str, work: Path) -> dict[str, Any]:
     row |= {"verdict": found.verdict, "reasons": " ".join(found.reason_kinds)}
     if job not in COMMITTEES or not len(found.members):
         return row
-    all_runs = diagram._fitted.all_runs
+    all_runs = diagram.fitted.all_runs
     share = sum(map(sum_member_costs, all_runs)) / sum(runs.steps for runs in all_runs)
     return row | {
-        "distance": f"{found._balance.distances.max():.2f}",
+        "distance": f"{found.balance.distances.max():.2f}",
         "members_K": " ".join(f"{kelvin:.0f}" for kelvin in found.members),
         "model_error_K": f"{found.model_error_or_bound:.1f}",
-        "linked": " ".join(map(str, diagram._fitted.linked_members)),
+        "linked": " ".join(map(str, diagram.fitted.linked_members)),
         "cost_of_links": f"{share:.2f}",
     }
 

@@ -58,7 +58,7 @@ def of_small_crystal(
     usual = math.log((2 * math.pi * kT_eV / (n * anchor["spring_eV_A2"])) ** 1.5 / volume_A3) / n
     momenta = 3 * math.log(WAVELENGTH_A / math.sqrt(mass_Da * kelvin) / sigma_A)
     value = found["mean"][0] / kT_eV - momenta + usual + math.log(n) / n
-    runs = result._fitted.get_runs(phase)
+    runs = result.fitted.get_runs(phase)
     value -= runs.measure_phonon_term_kT(*runs.anchors)
     return Result(value, anchor["sampling_error_eV"] / kT_eV, verdict=found["verdict"])
 

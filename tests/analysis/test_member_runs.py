@@ -194,10 +194,10 @@ def test_runs_that_do_not_fit_are_refused(mean, tmp_path):
     cases = {
         "--member-run INDEX FILE": load(mean, unnamed),
         "expected a member from 0 to 3": load(mean, member_runs=[(4, unnamed)]),
-        "member 0 drove it, expected member 1": [first, replace(own, _member=1)],
+        "member 0 drove it, expected member 1": [first, replace(own, member=1)],
         "at 350 K, expected 300 K": [first, replace(own, temperature_K=350.0)],
         "has 500 atoms": [first, replace(own, n_atoms=500)],
-        "no run of a committee": [replace(own, _member=0)],
+        "no run of a committee": [replace(own, member=0)],
     }
     for message, runs in cases.items():
         with pytest.raises(QuorumError, match=message):

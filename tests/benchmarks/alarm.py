@@ -78,7 +78,7 @@ def client_step(model, outside):
         np.random.default_rng(0),
     )
     cell, positions = served.atoms.cell.array.T / BOHR_A, served.atoms.positions / BOHR_A
-    call = served._serve if outside == "warn" else served.compute
+    call = served.serve if outside == "warn" else served.compute
     return lambda: call([cell], [positions + 0.01 * rng.random()])
 
 

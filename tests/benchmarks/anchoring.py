@@ -58,7 +58,7 @@ def main():
             print(f"{path}: is missing; run examples/12-validation/binaries.py {name}")
             continue
         computed = Diagram.load(path)
-        anchored = computed.anchor(dict.fromkeys(substances.split(), "table"))._equilibria
+        anchored = computed.anchor(dict.fromkeys(substances.split(), "table")).equilibria
         phases = tuple(remove_excess(x) if x.is_melt else x for x in anchored.free_energies)
         ideal = Equilibria(
             replace(anchored.data, domain=anchored.domain, phases=phases, corrections=())

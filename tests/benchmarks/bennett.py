@@ -190,7 +190,7 @@ def measure(pair):
             (result,) = found.results.values()
             errors_kT = result.sampling_error / kT_eV, truth_error_kT
             z = (result.mean / kT_eV - solve_bennett(gaps_kT)) / np.hypot(*errors_kT)
-            yield found.force_error, found._distance, *errors_kT, z, result.verdict == "ok"
+            yield found.force_error, found.distance, *errors_kT, z, result.verdict == "ok"
 
 
 def summarise(title, rows):

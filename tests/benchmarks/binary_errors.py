@@ -38,13 +38,13 @@ def run_seed(folder: Path, seed: int) -> Diagram:
 def list_values(diagram: Diagram) -> Iterator[tuple[str, str, float, float]]:
     """Yield group, name, value and variance of the noise for each result."""
     for point in diagram.transitions:
-        variance = point.sampling_error**2 - point._balance.fixed_variance[0]
+        variance = point.sampling_error**2 - point.balance.fixed_variance[0]
         name = point.title if point.kind == "transition" else point.kind
         yield "invariant points", name, point.mean, variance
     for kelvin in TIE_LINES_K:
         for line in diagram.tie_lines(kelvin):
             for side, end in enumerate(line.fractions):
-                variance = end.sampling_error**2 - line._responses[side].fixed_variance[0]
+                variance = end.sampling_error**2 - line.responses[side].fixed_variance[0]
                 yield "tie lines", f"{kelvin} K, {line.phases}, {side}", end.mean, variance
     for row in diagram.comparisons:
         if group := {"kJ/mol": "latent heats", "%": "volume changes"}.get(row.unit):

@@ -73,10 +73,10 @@ def follow_advice(run, name, result, own):
         return result
     named = (
         *find_far_members(result.distances),
-        *find_soft_members(run, run._committee_run(), result),
+        *find_soft_members(run, run.committee_run(), result),
     )
     averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
-    run = replace(run, _own_runs=(*averages,))
+    run = replace(run, own_runs=(*averages,))
     return take_own_averages(
         run, run.reweight(name), averages, run.reweight(name, method="cumulant")
     )

@@ -59,7 +59,7 @@ def run_seed(folder: Path, name: str, seed: int, factor: float):
 
 def compute_tail_shift_K(diagram, kelvin: float) -> float:
     """Return the rise of the melting point by a tail in place of the shift, to first order."""
-    runs = diagram._fitted
+    runs = diagram.fitted
     means_eV = []
     for phase_runs in runs.all_runs:
         state = min(phase_runs.states, key=lambda x: abs(x.temperature_K - kelvin))
@@ -82,7 +82,7 @@ def print_scores(folder: Path, name: str, n_seeds: int, factor: float) -> None:
         if not diagram.transitions:
             print(f"  no result: {diagram.shortfalls}")
             continue
-        found = numbers(diagram._fitted)["transitions"][0]
+        found = numbers(diagram.fitted)["transitions"][0]
         shared_K = np.hypot(found["size_error"], found["timestep_error"])
         error_K = np.sqrt(found["sampling_error"] ** 2 - shared_K**2)
         tail_K = compute_tail_shift_K(diagram, found["mean"]) if name == "nacl" else 0.0

@@ -49,7 +49,7 @@ def open_route(stack, atoms, commands, **keys):
     frame = Frame(atoms.cell.array, atoms.get_scaled_positions(), np.ones(len(atoms), int))
     potential = ForceField(table, Path.cwd(), (), "", {})
     box = stack.enter_context(FilledBox(MPI.COMM_SELF, potential, "", Path("log"), frame, commands))
-    box._find_members()
+    box.find_members()
     box.do("fix move all nve")
     box.set_up()
     return lambda n_steps: (box.advance(n_steps), box.sample())

@@ -104,7 +104,7 @@ def measure(phase, n_seeds):
                 verification = single_points.verified([study.sample], *arguments)
                 for result, truth in zip(verification.results.values(), truths, strict=True):
                     error = np.hypot(result.sampling_error, truth.sampling_error)
-                    yield verification._distance, result, (result.mean - truth.mean) / error
+                    yield verification.distance, result, (result.mean - truth.mean) / error
 
 
 def main():

@@ -102,8 +102,8 @@ def test_results_can_be_saved(results, tmp_path):
 
 
 def through_pickle(result):
-    if hasattr(result, "_balance"):  # a transition of `phases` refers to local functions
-        result = replace(result, _balance=None)
+    if hasattr(result, "balance"):  # a transition of `phases` refers to local functions
+        result = replace(result, balance=None)
     return pickle.loads(pickle.dumps(result))
 
 

@@ -85,7 +85,7 @@ def test_the_error_has_the_unknown_heat_capacities():
     (line,) = anchor_ends().tie_lines(1650)
     exact = 1 - brentq(lambda y: compute_liquidus_K("Cu", y) - 1650, 0.3, 1)
     assert abs(line.fractions[1].mean - exact) < 2 * line.fractions[1].sampling_error < 0.03
-    assert line._responses[1].variances["extrapolation"] > 1e-3**2
+    assert line.responses[1].variances["extrapolation"] > 1e-3**2
 
 
 def test_a_eutectic_as_a_target_gives_the_true_excess():
@@ -109,15 +109,15 @@ def test_a_compound_melts_as_measured_and_leaves_the_melt_alone():
 
 def test_a_reaction_that_a_shifted_compound_removes_is_named():
     anchored = make_diagram("compounds").anchor({"CuAg": {"melting_K": 2100, "latent_kJ_mol": 60}})
-    note = tabulate_comparisons(anchored._equilibria)[1][-1]
+    note = tabulate_comparisons(anchored.equilibria)[1][-1]
     assert note.startswith("anchoring removes") and "Cu3Ag" in note and "congruent_K" in note
-    assert len(tabulate_comparisons(anchor_ends()._equilibria)[1]) == 1
+    assert len(tabulate_comparisons(anchor_ends().equilibria)[1]) == 1
 
 
 def test_a_compound_with_a_range_is_found_where_it_melts_off_its_formula():
     parts = [(SimpleNamespace(stoichiometry=x), None) for x in (0.5, None)]
     point = SimpleNamespace(unit="K", phases=("β", "melt"), is_stable=True, _state=(1929, 0, 0.469))
-    point._balance = SimpleNamespace(parts=parts)
+    point.balance = SimpleNamespace(parts=parts)
     measured = measurements.Measurement("NiAl", measurements.MELTING, 1911, 0.5, "")
     assert list_matches(measured, [point], ["melt"]) == [point]
     assert not list_matches(measured._replace(fraction=0.25), [point], ["melt"])
@@ -222,7 +222,7 @@ def test_the_command_shows_all_three_values(monkeypatch, tmp_path, capsys):
 
 
 def test_the_volume_change_is_that_at_the_melting_point():
-    data = make_diagram("soft")._equilibria.data
+    data = make_diagram("soft").equilibria.data
     rng = np.random.default_rng(0)
     scores = []
     point = make_diagram("soft").transitions[-1]
@@ -233,7 +233,7 @@ def test_the_volume_change_is_that_at_the_melting_point():
             exact_A3 = (12 + 5 * x) * np.exp((1 + phase.is_melt) * 5e-5 * kelvins)
             volumes_A3 = np.column_stack([rng.normal(exact_A3, 0.02), 0 * x + 0.02])
             phases.append(replace(phase, volumes_A3=volumes_A3))
-        found = measure_expansion(replace(point, _balance=point._balance.substitute(phases)))
+        found = measure_expansion(replace(point, balance=point.balance.substitute(phases)))
         scores.append((found.mean - 100 * np.expm1(5e-5 * point.mean)) / found.sampling_error)
     assert abs(np.mean(scores)) < 0.4 and 0.7 < np.std(scores) < 1.3
 

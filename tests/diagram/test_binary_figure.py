@@ -81,7 +81,7 @@ def test_every_phase_is_named_and_no_labels_overlap(name):
     ax.figure.draw_without_rendering()
     boxes = [Text.get_window_extent(x).padded(-1) for x in ax.texts]
     assert not any(a.overlaps(b) for a, b in itertools.combinations(boxes, 2))
-    assert ax.get_xlim() == diagram._equilibria.binary.span
+    assert ax.get_xlim() == diagram.equilibria.binary.span
 
 
 def test_a_band_is_one_error_wide(plain_axes):
@@ -156,7 +156,7 @@ def test_several_diagrams_give_the_transitions_of_their_own_figures(capsys):
 
 
 def test_the_curves_of_a_lens_show_a_common_tangent():
-    figure = make_mixing_figure(make_diagram("lens")._equilibria)
+    figure = make_mixing_figure(make_diagram("lens").equilibria)
     assert "common tangent" in {line.get_label() for line in figure.axes[2].lines}
 
 
@@ -280,7 +280,7 @@ def test_the_commands_take_the_options_and_check_them_before_a_run(monkeypatch, 
 
 
 def test_enthalpies_are_those_of_the_models():
-    diagram = make_diagram("peritectic")._equilibria
+    diagram = make_diagram("peritectic").equilibria
     found = {x.phase.name: x for x in list_enthalpies(diagram)}
     exact_eV = {  # at x; the pure crystals are bcc Cu and fcc Ag
         ("liquid", "mixing", 0.5): 0.1 / 4,
@@ -312,4 +312,4 @@ def test_the_report_has_curves_and_enthalpies_and_each_reason_once(monkeypatch):
 def test_a_point_between_thousands_is_no_decimal_point(tmp_path):
     (path := tmp_path / "points.csv").write_text("T_K;x\n1.200;0,25\n")
     with pytest.raises(QuorumError, match="no point between thousands"):
-        read_points(str(path), make_diagram("soft")._equilibria.domain)
+        read_points(str(path), make_diagram("soft").equilibria.domain)

@@ -30,7 +30,7 @@ QUICK = ("peritectic",)
 
 
 def compare(diagram, path):
-    equilibria = diagram._equilibria
+    equilibria = diagram.equilibria
     return Comparison(diagram, path, equilibria.domain.elements, equilibria.binary.span)
 
 
@@ -77,8 +77,8 @@ def test_the_database_has_the_free_energies_their_range_and_their_misfit(tmp_pat
     misfit = re.search(
         r"bcc: largest misfit (\S+) J/mol; computed for x\(Ag\) = 0 to (0.\d+)", text
     )
-    assert float(misfit[2]) == diagram._equilibria.phase("bcc").held_states[:, FRACTION].max()
-    is_sampled = diagram._equilibria.phase("bcc").is_known(make_states(kelvin, 0, x))
+    assert float(misfit[2]) == diagram.equilibria.phase("bcc").held_states[:, FRACTION].max()
+    is_sampled = diagram.equilibria.phase("bcc").is_known(make_states(kelvin, 0, x))
     assert is_sampled[:5].all()
     assert np.abs(found - own.mean)[is_sampled].max() < 1.1 * float(misfit[1])
     assert (np.abs(found - own.mean) < own.sampling_error).all()
@@ -126,7 +126,7 @@ def give_range(line, fractions, pair_eV):
 @pytest.mark.slow
 @pytest.mark.parametrize("pair_eV", [1.4, 2.0])
 def test_ordered_phases_with_unequal_sublattices_and_few_antisites(pair_eV, tmp_path):
-    data = make_diagram("compounds")._equilibria.data
+    data = make_diagram("compounds").equilibria.data
     ranges = {"Cu3Ag": (0.15, 0.35), "CuAg": (0.35, 0.62)}
     phases = (
         give_range(x, ranges[x.name], pair_eV) if x.name in ranges else x for x in data.phases

@@ -104,11 +104,11 @@ def test_a_correction_may_cancel_the_errors_of_others(use):
     """A term with their sources moves the melting point to a value that is known to 0.5 K."""
     use(MODELS)
     diagram_of(Path(), FCC + MELT, RANGE)
-    corrected = verify_melting(0.002).diagram._equilibria
+    corrected = verify_melting(0.002).diagram.equilibria
     (point,) = corrected.transitions
     entropy_eV_K = K * point.entropy_k
     terms = [Term("measured", "measured", Surface.constant(entropy_eV_K, 0.5 * entropy_eV_K))]
-    for phase, stencil in point._balance.parts:
+    for phase, stencil in point.balance.parts:
         for name, source, surface in phase.terms:
             root = -entropy_eV_K * stencil.apply(surface.basis) @ surface.root
             terms.append(Term(name, source, Surface(Constant(), np.zeros(1), root)))
@@ -272,7 +272,7 @@ def test_the_error_of_a_composition_is_its_change_with_the_free_energies(use, ki
     }[kind]
     use(models)
     phases = "\n".join(SOLUTIONS.split("\n")[: len(models)])
-    plain = diagram_of(Path(), phases, f"temperatures_K = {state}", PRECISE)._fitted
+    plain = diagram_of(Path(), phases, f"temperatures_K = {state}", PRECISE).fitted
     size_eV = 0.004 if kind == "eutectic" else 0.008
 
     def tilt(value_eV):

@@ -32,7 +32,7 @@ def cut_summary(text):
 
 def change_phases(diagram, **changes):
     """Return the equilibria of a diagram, with other fields for some of its phases."""
-    data = diagram._equilibria.data
+    data = diagram.equilibria.data
     phases = tuple(replace(phase, **changes.get(phase.name, {})) for phase in data.phases)
     return Equilibria(replace(data, phases=phases))
 
@@ -63,21 +63,21 @@ def test_doubts_are_one_by_their_kind_and_phase_whatever_their_text():
     assert sorted(doubt.action for doubt in doubts) == ["do that", "do this", "do this"]
     silver, copper = cut_summary("\n".join(format_summary(changed, ())))[3:5]
     assert [row.partition("doubtful (")[2].count(",") for row in (silver, copper)] == [0, 1]
-    frozen = make_diagram("frozen")._equilibria
+    frozen = make_diagram("frozen").equilibria
     ends = (end for kelvin in (850, 900, 950) for end in frozen.tie_lines(kelvin)[0].fractions)
     assert len({reason for end in ends for reason in end.reasons}) > 1
-    (doubt,) = list_doubts(frozen, make_diagram("frozen")._remarks.shortfalls)
+    (doubt,) = list_doubts(frozen, make_diagram("frozen").remarks.shortfalls)
     assert "grey field" in doubt.fact and "it freezes" in doubt.fact
 
 
 def test_the_only_thing_to_do_for_an_unfinished_run_is_to_resume_it():
     unfinished = Reason(Kind.UNFINISHED_RUN, "not finished", "resume")
-    doubts = list_doubts(make_diagram("frozen")._equilibria, [unfinished])
+    doubts = list_doubts(make_diagram("frozen").equilibria, [unfinished])
     assert [doubt.action for doubt in doubts] == ["resume", ""]
 
 
 def test_a_missing_phase_is_one_doubt_with_the_advice_of_its_shortfall():
-    data = replace(make_diagram("narrowed")._equilibria.data, missing_phases={"omega": (0, 0.2)})
+    data = replace(make_diagram("narrowed").equilibria.data, missing_phases={"omega": (0, 0.2)})
     shortfall = Reason(Kind.TRANSFORMS, "omega: has no free energy", "cool it").locate("omega")
     (doubt,) = list_doubts(Equilibria(data), [shortfall])
     assert (doubt.fact, doubt.action, len(doubt.points)) == (shortfall.fact, "cool it", 2)
@@ -87,10 +87,10 @@ def test_a_missing_phase_is_one_doubt_with_the_advice_of_its_shortfall():
 @pytest.mark.parametrize("n_doubts", [0, 1, 4, 40])
 @pytest.mark.parametrize("n_words", [1, 400])
 def test_any_summary_has_25_lines_at_most_and_counts_the_rest(n_points, n_doubts, n_words):
-    diagram = Equilibria(make_diagram("narrowed")._equilibria.data)
+    diagram = Equilibria(make_diagram("narrowed").equilibria.data)
     point = make_diagram("narrowed").transitions[0]
     vars(diagram)["transitions"] = [replace(point) for _ in range(n_points)]
-    vars(diagram)["_tie_lines"] = make_diagram("narrowed")._equilibria._tie_lines
+    vars(diagram)["_tie_lines"] = make_diagram("narrowed").equilibria._tie_lines
     words = "long\n" * n_words
     shortfalls = [Reason(Kind.OTHER, words, words).locate(f"{k}") for k in range(n_doubts)]
     lines = cut_summary("\n".join(format_summary(diagram, shortfalls, "figure: a.png")))
@@ -128,7 +128,7 @@ def test_a_connected_field_has_one_name(name, labels, tmp_path):
 
 def test_a_field_between_the_elements_keeps_its_name_across_the_middle():
     """The melt above a eutectic stands for such a field."""
-    diagram = make_diagram("eutectic")._equilibria
+    diagram = make_diagram("eutectic").equilibria
     data = replace(diagram.data, domain=replace(diagram.domain, temperatures_K=(800, 1150)))
     aliases = ("first", 0.0), ("second", 1.0)
     cold = change_phases(Diagram(Equilibria(data)), liquid={"aliases": aliases})

@@ -293,7 +293,7 @@ def test_columns_show_edges_that_travel_with_their_replicas(tmp_path, name, edge
     write(tmp_path, *STORED[name][:3], **tables)
     run_unchecked(tmp_path)
     for run in read_records(tmp_path / "remd" / "records.h5", discard=0):
-        doubts = check_ensemble(replace(run, doubts=(), _sampling=Sampling())).doubts
+        doubts = check_ensemble(replace(run, doubts=(), sampling=Sampling())).doubts
         found = [x for x in doubts if "the replicas differ" in x]
         assert [f"the edge {edge} of the cell (7.2864 to" in x for x in found] == [True] * len(edge)
 

@@ -144,8 +144,8 @@ def install(monkeypatch, models, dft):
     monkeypatch.setattr(labeller, "side_by_side", run_batch)
     monkeypatch.setattr(labeller, "check_label_units", lambda *_: None)  # the forces are random
     monkeypatch.setattr(start, "check_programs", lambda _: None)
-    monkeypatch.setattr(loop.DiagramLoop, "_prepare", lambda *_, **__: None)
-    monkeypatch.setattr(loop.DiagramLoop, "_fit_to", fit)
+    monkeypatch.setattr(loop.DiagramLoop, "prepare", lambda *_, **__: None)
+    monkeypatch.setattr(loop.DiagramLoop, "fit_to", fit)
     for module in (loop, fitter):
         monkeypatch.setattr(module, "load_potential", lambda _: Committee())
     monkeypatch.setattr(loop, "atoms_by_time", lambda *_: (32, 60.0))

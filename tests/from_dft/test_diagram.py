@@ -166,7 +166,7 @@ def test_a_new_key_does_not_set_aside_the_rounds_of_a_release(prepare):
     loop = loop_of()
     for later in (0, 1):
         file = replace(loop.file, settings=replace(loop.settings, run=LaterRunTable(later=later)))
-        digests = DiagramRounds(file, loop.system)._inputs
+        digests = DiagramRounds(file, loop.system).inputs
         assert (digests == DIGESTS_OF_RELEASE) == (later == 0)
 
 
@@ -301,7 +301,7 @@ def test_the_volume_of_dft_is_found_from_afar_at_both_pressures(prepare):
     prepare(DFT + state + COPPER.replace('"Cu" }\nm', '"Cu", lattice_A = 4.2 }\nm'))
     loop = loop_of()
     (static,) = loop.statics
-    loop.labels._labeller.close()
+    loop.labels.labeller.close()
     for volume_A3, pressure_GPa in zip(static.volumes_A3, (0, 20), strict=True):
         stress = EMT().get_stress(bulk("Cu", a=(4 * volume_A3) ** (1 / 3)))
         assert -160.2 * stress[0] == pytest.approx(pressure_GPa, abs=0.6)
@@ -442,7 +442,7 @@ def test_free_energies_wait_for_good_held_out_errors(prepare, before, entry, is_
     prepare(DFT + COPPER)
     loop = loop_of()
     loop.state.rounds = [before] if before else []
-    assert loop._is_ready(entry) == is_ready
+    assert loop.is_ready(entry) == is_ready
 
 
 @pytest.mark.parametrize(("halted_part", "is_ready"), [(0.0, True), (0.5, False)])
@@ -450,14 +450,14 @@ def test_earlier_runs_cover_a_guess_unless_they_were_halted(prepare, halted_part
     prepare(DFT + COPPER)
     loop = loop_of()
     loop.state.rounds = [round_of(0), round_of(0.05, 2000, halted_part=halted_part)]
-    assert loop._is_ready(round_of(0.05)) == is_ready
+    assert loop.is_ready(round_of(0.05)) == is_ready
 
 
 def test_single_points_that_cannot_be_fitted_wait_for_forces_that_allow_a_verification(prepare):
     prepare(DFT + COPPER, f'{TEACHER}KEY = "electronic_temperature_K"')
     loop = loop_of()
     loop.state.rounds = [round_of(0.37)]
-    assert [loop._is_ready(round_of(x)) for x in (0.36, 0.34)] == [False, True]
+    assert [loop.is_ready(round_of(x)) for x in (0.36, 0.34)] == [False, True]
 
 
 def test_fits_follow_a_verification_only_while_they_help(prepare):
@@ -553,7 +553,7 @@ def test_the_next_step_lowers_the_largest_part_of_the_error(errors_K, impossible
     result = SimpleNamespace(
         of_model=SimpleNamespace(sampling_error=errors_K[0]),
         single_point_error=errors_K[1],
-        _cell_error=errors_K[2],
+        cell_error=errors_K[2],
         k_point_error=errors_K[4] or np.nan,
         sampling_error=np.linalg.norm(errors_K),
     )
@@ -576,7 +576,7 @@ def test_a_folder_that_has_ended_at_the_former_limit_resumes(prepare, version, e
     state.save()
     write_json(state.path, read_json(state.path, "") | {"version": version})
     loop = loop_of()
-    loop._take_over()
+    loop.take_over()
     assert loop.is_done == is_done
 
 
@@ -643,7 +643,7 @@ def test_a_good_result_outlasts_a_committee_that_fails(
     state.last.verdict, state.last.stage = loop.result().verdict, NEEDS_DATA
     state.rounds.append(round_of(0.1, stage=READY))
     outcome = f"round {number} remains the result" if stage == ENDED else "another fit follows"
-    assert loop._step() == [f"  {outcome}, as the melt loses atoms"]
+    assert loop.step() == [f"  {outcome}, as the melt loses atoms"]
     assert state.last.stage == stage and not loop.labels.only_kept
     if stage == ENDED:
         assert main(["phases", "phases.toml", "--analyse"]) == 0
@@ -660,7 +660,7 @@ def test_the_budget_stops_the_loop_and_loses_nothing(prepare):
     loop = loop_of()
     with pytest.raises(OutOfTime):
         assert loop.statics
-    loop.labels._labeller.close()
+    loop.labels.labeller.close()
     assert len(read("phases/labels.extxyz", ":")) == 4
     assert "all 4 DFT calculations are spent" in loop.sentence()
     change("phases.toml", "calculations = 4", "calculations = 1")

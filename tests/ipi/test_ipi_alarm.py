@@ -88,14 +88,14 @@ def test_a_client_tells_i_pi(folder, outside):
 def test_a_client_does_not_look_at_the_trials_of_swaps(folder):
     model, rng = IpiModel("nbmotaw", str(folder / "start.xyz")), np.random.default_rng(0)
     cell, positions = ATOMS.cell.array.T / BOHR_A, ATOMS.positions / BOHR_A
-    model._serve([cell], [positions])
+    model.serve([cell], [positions])
     for _ in range(109):
-        ((*_, extras),) = model._serve([cell], [rng.permutation(positions)])
+        ((*_, extras),) = model.serve([cell], [rng.permutation(positions)])
         assert json.loads(extras)["outside_data"] == ""
     with pytest.warns(
         QuorumWarning, match="extrapolated beyond the training data at evaluation 111"
     ):
-        ((*_, extras),) = model._serve([cell], [positions + 0.01])
+        ((*_, extras),) = model.serve([cell], [positions + 0.01])
     assert json.loads(extras)["outside_data"].startswith("atom 15 ")
     with pytest.raises(QuorumError, match='outside: got "halt"'):
         IpiModel("nbmotaw", str(folder / "start.xyz"), outside="halt")

@@ -71,7 +71,7 @@ def serve(program, *models, path="input.xml", **options):
         text = Path(path).read_text()
         step = int(re.search(r"<step>\s*(\d+)", text)[1])
         Path(path).write_text(re.sub(r"<total_steps>\s*\d+", f"<total_steps>{step + 80}", text))
-    served = [IpiModel(f"{x}.py", "start.xyz", **options)._serve if x else foreign for x in models]
+    served = [IpiModel(f"{x}.py", "start.xyz", **options).serve if x else foreign for x in models]
     server = start(Path.cwd(), *program, path)
     all_at_work = threading.Barrier(len(models), timeout=60)
 

@@ -32,7 +32,7 @@ def kokkos():
 )
 def test_only_a_build_with_one_copy_of_the_atoms_is_accepted(precision, n_gpus, is_accepted):
     replica = Replica(None, "", None, {})
-    replica._lmp = SimpleNamespace(
+    replica.lmp = SimpleNamespace(
         accelerator_config={"KOKKOS": {"precision": [precision]}},
         extract_setting={"kokkos_ngpus": n_gpus}.get,
     )

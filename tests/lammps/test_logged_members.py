@@ -227,7 +227,7 @@ def test_members_of_partitions(tmp_path, potential):
 
 def test_the_log_states_the_kind_of_members(folder):
     (table,) = with_scripts([read_log(folder / "nve.log")])
-    assert table.script._member_kind == "from all weights"
+    assert table.script.member_kind == "from all weights"
     # copies of the cell with 96 000 atoms, printed with 8 digits
     tables = [read_log(folder / f"{name}.log")[0] for name in ("nve", "hmc_copied")]
     rounded_eV = np.vstack([6000 * table.values[:, -32:] for table in tables]).round(1)

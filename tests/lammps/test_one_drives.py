@@ -247,7 +247,7 @@ def test_a_job_of_pinning(tmp_path, engine, driver):
     assert counts["L"] == 1 and counts["3"] < 30
     job = read_job(next((tmp_path / "pin").glob("solid*")))
     np.testing.assert_allclose(job.members_eV, np.outer(job["potential_eV"], FACTORS))
-    assert job._needs_centring
+    assert job.needs_centring
 
 
 # --- Free energies --------------------------------------------------------------------------------
@@ -286,7 +286,7 @@ def test_a_harmonic_crystal_has_the_free_energies_of_its_committee(tmp_path, dri
     assert found.model_error_noise < 2e-5
     assert found.verdict == "ok"
     counts = read_counts(tmp_path)
-    assert counts["L"] == 1 and counts["3"] < diagram._fitted.all_runs[0].steps / 10
+    assert counts["L"] == 1 and counts["3"] < diagram.fitted.all_runs[0].steps / 10
 
 
 @pytest.mark.slow

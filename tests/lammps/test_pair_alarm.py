@@ -92,7 +92,7 @@ def test_findings_are_those_of_python_on_two_ranks(cold, tmp_path):
     kinds, firsts, starts = set(), [], []
     for k, (_, model, style, *_) in enumerate(cases):
         potential, history, expected = load_potential(model), models_alarm.History(), []
-        alarm = models_alarm.alarm_of("m", potential._data_range, "warn")
+        alarm = models_alarm.alarm_of("m", potential.data_range, "warn")
         for n, atoms in enumerate(ase.io.read(tmp_path / f"{k}.dump", ":"), 1):
             members_eV = potential.evaluate(atoms)[0].atom_member_energies_eV
             look = alarm.look(atoms, None if "members off" in style else members_eV)
@@ -253,4 +253,4 @@ def test_files_with_several_models_and_atoms_of_other_styles(cold, tmp_path):
     hybrid = setup("free.data", "hybrid quorum nbmotaw zero 3").replace("Ta W", "Ta NULL")
     run = run_lammps(f"{script}{hybrid}pair_coeff * 4 zero\n{step}", tmp_path)
     least = [re.search(r"atom 16 \(W\) .* at least ([\d.]+)", x)[1] for x in warnings_of(run)]
-    assert least == ["0.0618", f"{load_potential(cold)._data_range.elements[74].least_density:.3g}"]
+    assert least == ["0.0618", f"{load_potential(cold).data_range.elements[74].least_density:.3g}"]

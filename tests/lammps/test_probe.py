@@ -356,7 +356,7 @@ def test_commands_that_depend_on_the_box_are_refused(tmp_path):
 
 
 def test_an_included_script_is_found_without_starting_lammps(tmp_path, monkeypatch):
-    monkeypatch.delattr(Replica, "_open")
+    monkeypatch.delattr(Replica, "open")
     file = read_system(write_phases(tmp_path, "include Ta06A.snap", "Ta")).file
     assert "Ta06A.snapcoeff" in scaling.read_potential(file).files
     with pytest.raises(QuorumError, match="line 1: Ta07.snap: no such file"):

@@ -71,7 +71,7 @@ def test_only_a_lasting_alarm_counts(tmp_path, monkeypatch, end_step, has_left):
     state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
     run = ENGINES["lammps"](tmp_path, model, CUBE, state, Dynamics(), "volume")
     with pytest.raises(Left) if has_left else nullcontext():
-        assert not run._usable()[0].departures
+        assert not run.usable()[0].departures
     assert run.has_left == has_left
 
 
@@ -102,7 +102,7 @@ def test_both_engines_swap_to_the_same_order(tmp_path):
         run = replace(run, conditions=state, _setup=Setup("iso", ("Mo", "Ta")))
         run.go_on(3000)
         run.go_on(3000)
-        values = run._values("short_range_order:bcc,shells=1", "order")
+        values = run.values("short_range_order:bcc,shells=1", "order")
         found += [value for value in values if "Mo-Ta" in value.origin.name]
     lammps, ipi = found
     error = np.hypot(lammps.sampling_error, ipi.sampling_error)

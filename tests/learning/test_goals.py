@@ -272,10 +272,10 @@ class FakeRun:
 
 def lengths(*runs, is_last=False):
     def go_on(run, steps, reason):
-        run._n_steps += steps
+        run.n_steps += steps
 
     continued(lambda: [run.sampled() for run in runs], {"a": 1.0}, go_on, 1000, is_last)
-    return [run._n_steps // 1000 for run in runs]
+    return [run.n_steps // 1000 for run in runs]
 
 
 def reasons_of(inefficiency=1.0, noise=0.0):
@@ -298,10 +298,10 @@ def test_an_error_beyond_the_longest_run_costs_no_further_dft():
     """The steps that the message advises are enough."""
     with pytest.raises(NeedsPerson, match="needs about 400000; set steps = 50000 in"):
         lengths(run := FakeRun("a", 20.0, 0.5))
-    assert run._n_steps == 1000
+    assert run.n_steps == 1000
 
     def go_on(run, steps, reason):
-        run._n_steps += steps
+        run.n_steps += steps
 
     (value,) = continued(lambda: [run.sampled()], {"a": 1.0}, go_on, 50000, False)
     assert value.is_met(1.0)

@@ -85,7 +85,7 @@ def test_runs_are_added_where_a_member_melts(tmp_path, engine):
     melting.model.touch()
 
     def temperatures_K():
-        melting._prepare(folder, 1000, 10_000)
+        melting.prepare(folder, 1000, 10_000)
         return make_ready(read_pin(str(folder / "pin.toml"))).file.settings.state.temperatures_K
 
     assert temperatures_K() == (975.0, 1025.0)

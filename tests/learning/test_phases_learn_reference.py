@@ -28,7 +28,7 @@ def run_learn(phases, monkeypatch):  # noqa: F811
         model = model_of(self.file.folder, number + 1)
         model.parent.mkdir()
         model.touch()
-        values = self._values(model, Committee())
+        values = self.values(model, Committee())
         return Round(0, 0, 16, 1.0, 1.0, 0.1, values)
 
     def run(dft, keys=""):
@@ -44,8 +44,8 @@ def run_learn(phases, monkeypatch):  # noqa: F811
     monkeypatch.setattr(loop, "check_programs", lambda _: None)
     monkeypatch.setattr(loop, "load_potential", lambda _: Committee())
     monkeypatch.setattr(loop, "largest_spread_eV", lambda *_: 1.0)
-    monkeypatch.setattr(loop.AverageLoop, "_begin", lambda _: None)
-    monkeypatch.setattr(loop.AverageLoop, "_leave", lambda _: None)
+    monkeypatch.setattr(loop.AverageLoop, "begin", lambda _: None)
+    monkeypatch.setattr(loop.AverageLoop, "leave", lambda _: None)
     monkeypatch.setattr(loop.AverageLoop, "_round", run_round)
     monkeypatch.setattr("made_up_dft.NOISE_KT", 0.01)
     return run

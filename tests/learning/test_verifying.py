@@ -199,7 +199,7 @@ def test_the_value_of_dft_decides_where_the_model_error_is_flat(
     allow(150)
     rounds = with_model_errors(0.05, 0.05, 0.05, 0.05)
     corrections = [Correction(NAME, 300.0, *numbers, verdict)]
-    rounds.rounds[-1]._verification = Record([4, 20], 64, ENDED, corrections)
+    rounds.rounds[-1].verification = Record([4, 20], 64, ENDED, corrections)
     assert (rounds.is_done, rounds.is_stuck) == (is_done, is_stuck)
 
 

@@ -146,7 +146,7 @@ def test_relaxations_swaps_and_ignore_raise_no_alarm():
 
 def test_only_the_built_in_potential_has_an_alarm(lj_file):
     potential = load_potential(lj_file)
-    assert potential._data_range is None
+    assert potential.data_range is None
     with pytest.raises(QuorumError, match="outside: .*lj.pt has no extrapolation warning"):
         potential.calculator(outside="stop")
     with pytest.raises(QuorumError, match='outside: got "stpo"; did you mean "stop"'):
@@ -155,7 +155,7 @@ def test_only_the_built_in_potential_has_an_alarm(lj_file):
 
 @pytest.mark.parametrize("name", ["fitted", "calibrated", "safe"])
 def test_stored_files_have_the_limits_without_data(name):
-    data_range = load_potential(STORED / "c219a29" / "models" / f"{name}.pt")._data_range
+    data_range = load_potential(STORED / "c219a29" / "models" / f"{name}.pt").data_range
     assert data_range.elements == {} and 3 < data_range.cutoff_A < 7
 
 
@@ -164,25 +164,25 @@ def test_files_made_from_others_keep_what_still_holds(tmp_path, alloy_file):
     frames = [bulk("Cu", cubic=True) * 2, bulk("Ni", cubic=True) * 2]
     text = range_of(alloy_file, frames).text()
     path = with_range(alloy_file, tmp_path / "m.pt", text)
-    own = load_potential(path)._data_range
-    assert own.text() == text == load_potential(path)._data_range.text()  # also from the cache
+    own = load_potential(path).data_range
+    assert own.text() == text == load_potential(path).data_range.text()  # also from the cache
     geometry = own.with_spread_times(0.0)
 
     scaled, one, safe, two = (tmp_path / f"{x}.pt" for x in ("scaled", "one", "safe", "two"))
     assemble([MetatomicPotential(path)], scaled, description="calibrated", alpha=3.0)
     expected = range_of(scaled, frames).elements[29]
     assert expected.spread_eV == pytest.approx(3 * own.elements[29].spread_eV, rel=1e-5)
-    assert load_potential(scaled)._data_range.elements[29] == pytest.approx(expected, rel=1e-5)
+    assert load_potential(scaled).data_range.elements[29] == pytest.approx(expected, rel=1e-5)
     main(["import", str(path), "--member", "1", "-o", str(one)])
     main(["baseline", str(path), str(one), "--sigma", "1", "-o", str(safe)])
     main(["import", str(path), str(scaled), "-o", str(two)])
     for source in (one, safe, two, [path, scaled]):
-        assert load_quietly(source)._data_range == geometry, source
+        assert load_quietly(source).data_range == geometry, source
 
 
 def test_a_later_format_runs_with_the_limits_without_data(tmp_path):
     path = with_range("nbmotaw", tmp_path / "m.pt", "format 2\nsomething new")
     potential = load_potential(path)
-    assert potential._data_range == DataRange(5.0, {})
+    assert potential.data_range == DataRange(5.0, {})
     energies_eV = [x.evaluate(alloy())[0].energy_eV for x in (potential, load_potential("nbmotaw"))]
     assert energies_eV[0] == pytest.approx(energies_eV[1], abs=1e-3)

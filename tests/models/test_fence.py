@@ -192,9 +192,9 @@ def test_the_file_has_the_range_of_the_real_training_atoms(copper, tmp_path):
 
 
 def test_defaults_follow_the_number_of_structures():
-    few, many = (Training()._for(n) for n in (200, 20_000))
+    few, many = (Training().suit_to(n) for n in (200, 20_000))
     assert (few.final_energy_weight, many.final_energy_weight) == (100, 1000)
     assert few.weight_decay == many.weight_decay == 0
-    assert Training(final_energy_weight=7, weight_decay=0)._for(200) == Training(
+    assert Training(final_energy_weight=7, weight_decay=0).suit_to(200) == Training(
         100, 0.01, 7, True, True, 0
     )

@@ -148,7 +148,7 @@ def test_data_without_charges_give_a_model_without(tmp_path):
     with pytest.warns(QuorumWarning, match="the forces show no charges"):
         result = fit_potential(frames, charges=True, training=Training(1, fence=False), **SMALL)
     result.save(tmp_path / "fitted.pt")
-    assert result.charges_e is None and load_potential(tmp_path / "fitted.pt")._charges_e is None
+    assert result.charges_e is None and load_potential(tmp_path / "fitted.pt").charges_e is None
 
 
 def test_slabs_and_energies_alone_are_refused():

@@ -80,7 +80,7 @@ def test_density_of_states_and_what_it_adds_to_a_potential(frames, lj_atomic_uni
     model = with_hot_electrons("nbmotaw", tmp_path / "dos.pt", 8000, valence)
     save(model, tmp_path / "hot.pt")
     hot, cold = load_potential(tmp_path / "hot.pt"), load_potential("nbmotaw")
-    assert hot._data_range is not None and hot._data_range == cold._data_range  # it keeps the alarm
+    assert hot.data_range is not None and hot.data_range == cold.data_range  # it keeps the alarm
     atoms = frames[510]
     one, other = (p.evaluate([atoms], virial=True)[0] for p in (hot, cold))
     added = electronic_free_energy(dos(atoms), GRID, 32, 8000)

@@ -84,7 +84,7 @@ def test_a_file_without_weight_is_refused():
 def test_units_in_names_and_of_other_labels():
     named = fit_tensor(molecules("mu_debye", DEBYE), "mu_debye", "dipole", **OPTIONS)
     other = fit_tensor(molecules(dipole=1.0, dipole_unit="debye"), "mu", "dipole", **OPTIONS)
-    assert "1.87 debye" in named._labels and "1.87 debye" in other._labels
+    assert "1.87 debye" in named.labels and "1.87 debye" in other.labels
 
 
 def test_labels_that_are_not_converted_have_one_unit():
@@ -117,8 +117,8 @@ def test_a_polarisation_in_cells_of_several_volumes():
     assert fitted.errors.std() < 0.005 * fitted.size.mean()
     each_D = np.sqrt((dipoles**2).sum(axis=1).mean() / 8) / DEBYE
     size = np.sqrt(np.mean([atoms.info["P"] @ atoms.info["P"] for atoms in frames]))
-    assert f"{each_D:.3g} debye for each H2O" in fitted._labels
-    assert f"{size:.3g} C/m²" in fitted._labels
+    assert f"{each_D:.3g} debye for each H2O" in fitted.labels
+    assert f"{size:.3g} C/m²" in fitted.labels
 
 
 @pytest.mark.slow

@@ -133,7 +133,7 @@ def test_equal_crystals_have_one_melting_point_with_a_true_error(tmp_path, monke
         scores.append((point.mean - 1300 + min(above_meV, 0) / (1200 * K)) / point.sampling_error)
         is_said = any("order of fcc and other is not resolved" in x for x in diagram.notes)
         n_plain += is_said and point.phases[0] == "fcc"
-        assert sum(x.steps for x in diagram._fitted.all_runs) < 60_000
+        assert sum(x.steps for x in diagram.fitted.all_runs) < 60_000
     assert 0.5 < rms(scores) < 1.3 and n_plain >= 20
 
 

@@ -50,7 +50,7 @@ def test_a_metastable_compound_does_not_draw_the_range_down(monkeypatch, tmp_pat
     diagram = diagram_of(tmp_path, FCC + COMPOUND + MELT, "", GOAL)
     assert_lens(diagram)
     assert diagram.temperatures_K[0] > 1050
-    assert min(diagram._fitted.get_runs("melt").states).temperature_K > 1000
+    assert min(diagram.fitted.get_runs("melt").states).temperature_K > 1000
 
 
 @pytest.mark.parametrize("limit_K", [340, np.inf], ids=["it melts", "it stays superheated"])
@@ -105,7 +105,7 @@ def test_a_narrow_solution_widens_before_the_melt_is_cooled_into_the_gap(monkeyp
     run(path, Alone(), after_pass=lambda: passes.append(1))
     diagram = analyse(path)
     assert_lens(diagram)
-    assert min(diagram._fitted.get_runs("melt").states).temperature_K > 1000
+    assert min(diagram.fitted.get_runs("melt").states).temperature_K > 1000
     assert len(checked) == 2 and len(passes) < 2
     assert "fcc from x = 0 to 1" in (tmp_path / "phases" / "events.log").read_text()
 
@@ -133,7 +133,7 @@ def test_a_far_phase_does_not_threaten_a_very_short_tie_line(monkeypatch, tmp_pa
 
 def test_a_field_is_grey_only_if_its_error_spans_both_axes(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, LENS)
-    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL)._fitted
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL).fitted
     crystal, melt = runs.free_energies
     grid = np.linspace(1300, 1500, 41), np.linspace(0, 1, 101)
     for error_eV, is_grey in ((0.003, False), (0.3, True)):
@@ -149,14 +149,14 @@ def test_wider_fractions_are_no_advice_beyond_a_column_that_has_failed(monkeypat
     crystal = replace(regular(0.0), change=lambda T, P, x: SHEARS if x > 0.15 else "")
     use_in_memory(monkeypatch, {"fcc": crystal})
     diagram = diagram_of(tmp_path, FCC.replace("1]", "0.2]"), "temperatures_K = [800, 850]", GOAL)
-    assert advise_on_end(diagram._fitted.phase("fcc"), 0.3).startswith("add the phase")
+    assert advise_on_end(diagram.fitted.phase("fcc"), 0.3).startswith("add the phase")
 
 
 def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, LENS | {"bcc": shift_ends(regular(0.0), 0.01, -0.01)})
 
     def count_solid_targets(diagram):
-        targets = list_error_targets(diagram._fitted)
+        targets = list_error_targets(diagram.fitted)
         assert targets
         return sum("melt" not in x.balance.stencils for x in targets)
 
@@ -172,7 +172,7 @@ def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp
     given = f"temperatures_K = {[*diagram.temperatures_K]}"
     assert count_solid_targets(analyse(write(tmp_path, phases, given)))
     row = [Field(2, 0.0, 0.1), Field(0, 0.2, 0.4), Field(1, 0.5, 1.0)]
-    are_solid = [is_solid(diagram._fitted.binary.hulls, row, x) for x in (0.15, 0.2, 0.4, 1.0)]
+    are_solid = [is_solid(diagram.fitted.binary.hulls, row, x) for x in (0.15, 0.2, 0.4, 1.0)]
     assert are_solid == [False, False, True, True]
 
 
@@ -192,7 +192,7 @@ def test_a_small_melt_and_the_limit_of_steps_are_named_in_time(monkeypatch, tmp_
 
 def test_a_doubt_is_tested_before_the_goals_take_all_steps(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, LENS)
-    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL)._fitted
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL).fitted
     monkeypatch.setattr(PhaseFit, "is_uneven", property(lambda x: x.name == "melt"))
     jobs, _ = further_jobs(runs, [x._replace(goal=x.error / 2) for x in list_error_targets(runs)])
     assert {x.phase for x in jobs} == {"melt"}
@@ -204,7 +204,7 @@ def test_a_candidate_is_not_judged_by_a_polynomial_far_from_its_states(monkeypat
     crystal = Model(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.002 * np.cos(T / 40))
     models = {"fcc": crystal, "melt": molten(0.0, 750, 500)}
     use_in_memory(monkeypatch, models)
-    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [700, 2000]", GOAL)._fitted
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [700, 2000]", GOAL).fitted
     phase_runs = runs.get_runs("fcc")
     kelvins, heights_eV, _ = estimate_heights_eV(
         runs, phase_runs, runs.phase("fcc"), max(phase_runs.states)

@@ -203,4 +203,4 @@ def test_the_guess_of_a_lattice_does_not_leap_into_a_hole_with_a_bottom():
     store = Store(system, system.phases[0])
     with open_box(JobContext(system, read_potential(system.file), store, MPI.COMM_SELF)) as box:
         assert box.relax_volume(0.0, is_guess=True)
-        assert box._volume_A3 / box.n_atoms == pytest.approx(15.9, rel=0.04)
+        assert box.volume_A3 / box.n_atoms == pytest.approx(15.9, rel=0.04)

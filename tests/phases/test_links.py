@@ -169,7 +169,7 @@ def test_the_melting_point_and_the_members_are_those_of_the_potential(surrogate,
         scores.append((found.mean - exact_K[0]) / found.sampling_error)
     assert 0.4 < rms(scores) < 1.4
     # the potential runs at one state, and the members score frames at a second one
-    links = diagram._fitted.fits[0].links
+    links = diagram.fitted.fits[0].links
     assert (len(links.measured), len(links.scored)) == (1, 2)
     diagram.save(tmp_path / "a.json")
     assert Diagram.load(tmp_path / "a.json").transitions[0].mean == found.mean
@@ -191,7 +191,7 @@ def test_the_free_energy_of_a_solution_follows_its_links(surrogate, tmp_path):
     gap = Gap(lambda x: 0.02 * x * (1 - x) + 0.002 * np.sin(7 * x), scatter=0.08, of_order=1.0)
     path = write_linked(tmp_path, phases, "temperatures_K = [800, 1100]", "[goal]\nerror_K = 30")
     diagram = run_linked(path, gap, Gap())
-    term = next(x for x in diagram._fitted.phase("fcc").terms if x.name == LINK).surface
+    term = next(x for x in diagram.fitted.phase("fcc").terms if x.name == LINK).surface
     x = np.linspace(0, 1, 21)
     states = np.column_stack([950 - 100 * x, 0 * x, x])
     exact_eV = K * states[:, 0] * gap.compute_exact_kT(states[:, 0], x, 256)
@@ -250,7 +250,7 @@ def test_a_phase_far_above_the_hull_costs_no_refit(excess_eV, needs_refit, monke
     path = write_linked(tmp_path, phases, "temperatures_K = [800, 1100]", "[goal]\nerror_K = 100")
     runner = LinkedRunner({"fcc": Gap(), "melt": Gap(), "B2": Gap(hidden_kT=0.1)})
     assert run_with(runner, path, Alone()) == 0
-    fitted = analyse(path)._fitted
+    fitted = analyse(path).fitted
     assert fitted.fits[fitted.phases.index("B2")].links.faults
     assert bool(find_fault_of_surrogate(fitted)) == needs_refit
 

@@ -109,7 +109,7 @@ def test_the_error_covers_an_excess_of_unknown_degree(monkeypatch, tmp_path):
         diagram = made_up_phases.diagram_of(
             tmp_path / str(seed), melt, "temperatures_K = [1100, 1280]", f"[run]\nseed = {seed}"
         )
-        fit = diagram._fitted.fits[0]
+        fit = diagram.fitted.fits[0]
         for x in (0.15, 0.28, 0.42, 0.58, 0.72):  # between the columns
             found = diagram.gibbs("melt", 1200, fraction=x)
             state = np.array([1200, 0, x])
@@ -148,7 +148,7 @@ def test_a_liquidus_without_swaps_has_close_columns_and_a_true_error(monkeypatch
         found = diagram.tie_lines(1200)[0].fractions[1]
         scores.append((found.mean - brentq(drive_eV, 0.05, 0.35)) / found.sampling_error)
         assert found.sampling_error < 0.012
-        runs = diagram._fitted.get_runs("melt")
+        runs = diagram.fitted.get_runs("melt")
         assert {x.fraction for x in runs.anchors} == {0.05, 0.1, 0.15, 0.2, 0.275, 0.35}
         assert min(x.n_periods for x in runs.anchors.values()) >= 4
     assert 0.5 < made_up_phases.rms(scores) < 1.4
@@ -214,7 +214,7 @@ def test_one_state_with_swaps_spares_a_column_its_reference_state(monkeypatch, t
     monkeypatch.setattr(job_kinds, "run_state", run_state)
     melt = 'melt = { melt = "CuAg", fractions = [0, 1] }'
     diagram = made_up_phases.diagram_of(tmp_path, melt, "temperatures_K = [1100, 1280]")
-    assert {x.fraction for x in diagram._fitted.get_runs("melt").anchors} == {0, 0.5, 1}
+    assert {x.fraction for x in diagram.fitted.get_runs("melt").anchors} == {0, 0.5, 1}
 
 
 def test_a_composition_that_only_drifts_has_not_fluctuated():
@@ -236,7 +236,7 @@ def test_the_liquidus_of_kob_and_andersen(tmp_path):
     phases += 'melt = { melt = "NiP", fractions = [0.05, 0.35] }'
     state = "pressure_GPa = 15.3326\ntemperatures_K = [1190, 1380]"
     diagram = diagram_of(tmp_path, KOB_ANDERSEN, state, phases, potential='elements = ["Ni", "P"]')
-    assert diagram._fitted.get_runs("melt").lacks_slopes
+    assert diagram.fitted.get_runs("melt").lacks_slopes
     (line,) = diagram.tie_lines(1193)
     liquidus = line.fractions[1]
     assert abs(liquidus.mean - 0.2) < 2.5 * liquidus.sampling_error < 0.03

@@ -68,7 +68,7 @@ def list_jobs(folder):
 
 
 def measure_share(diagram):
-    all_runs = diagram._fitted.all_runs
+    all_runs = diagram.fitted.all_runs
     return sum(map(sum_member_costs, all_runs)) / sum(runs.steps for runs in all_runs)
 
 
@@ -122,7 +122,7 @@ def test_far_members_have_their_own_melting_points_and_latent_heats(tmp_path, mo
     assert "members 1 and 2 are taken from their own runs" in read_words(diagram)
     diagram.save(tmp_path / "a.json")
     assert str(Diagram.load(tmp_path / "a.json")) == str(diagram)
-    links = numbers(diagram._fitted)["phases"]["melt"]["member_links"]
+    links = numbers(diagram.fitted)["phases"]["melt"]["member_links"]
     assert {(link["member"], link["fault"]) for link in links} == {(1, None), (2, None)}
     assert [link["distance"] for link in links] == pytest.approx([0.25] * len(links), abs=0.07)
 
@@ -206,7 +206,7 @@ def test_a_member_whose_link_fails_is_named(keys, words, tmp_path, monkeypatch):
     (reason,) = (x for x in found.reasons if x.startswith("member 2 is"))
     assert "failed in melt" in reason and words in reason
     assert 1100 < found.members[2] < 1500  # it stays reweighted
-    assert not diagram.shortfalls and 2 not in diagram._fitted.linked_members
+    assert not diagram.shortfalls and 2 not in diagram.fitted.linked_members
     assert diagram.free_energy("fcc", 1300).verdict == "ok"
     assert list_jobs(tmp_path).count("melt 2") <= 3
 
@@ -252,7 +252,7 @@ def test_a_stopped_run_resumes_with_the_links_that_it_lacks(tmp_path, monkeypatc
 
 def test_links_count_against_most_steps(tmp_path, monkeypatch):
     use(monkeypatch, make_models())
-    all_runs = diagram_of(tmp_path / "all", TWO, RANGE)._fitted.all_runs
+    all_runs = diagram_of(tmp_path / "all", TWO, RANGE).fitted.all_runs
     n_steps = sum(runs.steps for runs in all_runs)
     n_linked = sum(np.load(x)["steps"] for x in tmp_path.glob("all/*/*/member-*/*.npz"))
     assert n_linked >= 4 * 961

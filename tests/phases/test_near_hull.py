@@ -77,12 +77,12 @@ def test_the_ends_come_first_and_correct_a_guess_that_is_twice_off(monkeypatch, 
     assert np.abs(list_scores(diagram, scale)).max() < 3
     assert np.divide(diagram.temperatures_K, scale) == pytest.approx([900, 1450], abs=100)
     for job in (x for x in first if x.kind == "anchor"):
-        assert job.state in diagram._fitted.get_runs(job.phase).anchors
+        assert job.state in diagram.fitted.get_runs(job.phase).anchors
 
 
 def test_a_crystal_gets_an_anchor_near_its_melting_point_unless_it_has_one(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)})
-    fitted = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL)._fitted
+    fitted = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL).fitted
     assert not plan_anchors_at_melting(fitted)
     anchors = fitted.get_runs("fcc").anchors
     for state in [x for x in anchors if x.temperature_K > 1000]:
@@ -93,7 +93,7 @@ def test_a_crystal_gets_an_anchor_near_its_melting_point_unless_it_has_one(monke
 
 def test_a_point_just_beyond_the_last_state_gets_another(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)})
-    fitted = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL)._fitted
+    fitted = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL).fitted
     assert not list_steps_to_threats(fitted)
     last = fitted.get_runs("fcc").find_column(0).held[-1]
     moved = replace(fitted.transitions[0], mean=last.temperature_K + 1)
@@ -125,7 +125,7 @@ def test_errors_over_seeds_with_less_than_half_of_the_states(monkeypatch, tmp_pa
         heats = [x.computed for x in diagram.comparisons if x.unit == "kJ/mol"]
         for heat, kelvin in zip(heats, (1230, 1350), strict=True):
             heat_scores.append((heat.mean - 1.1 * 8.31446e-3 * kelvin) / heat.sampling_error)
-        assert sum(len(x.states) for x in diagram._fitted.all_runs) < 75
+        assert sum(len(x.states) for x in diagram.fitted.all_runs) < 75
     assert 0.6 < rms(scores) < 1.4
     assert 0.6 < rms(heat_scores) < 1.4
 
@@ -140,7 +140,7 @@ def test_members_that_melt_beyond_the_margin_have_the_right_spread(monkeypatch, 
     assert point.verdict == "ok"
     assert point.model_error == pytest.approx(shifts_K.std(ddof=1), rel=0.05)
     states = np.outer(1300 + shifts_K, [1, 0, 0])
-    assert not all(phase.has_held(states).all() for phase, _ in point._balance.parts)
+    assert not all(phase.has_held(states).all() for phase, _ in point.balance.parts)
 
 
 def test_a_state_far_from_the_hull_names_the_key_that_samples_it(monkeypatch, tmp_path):
@@ -196,7 +196,7 @@ def test_default_goals_get_four_times_the_steps_of_the_first_pass(monkeypatch, t
     models = {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)}
     use_in_memory(monkeypatch, {k: replace(x, jumps_eV=0.004) for k, x in models.items()})
     diagram = diagram_of(tmp_path, LINE, "temperatures_K = [1200, 1380]")
-    all_runs = diagram._fitted.all_runs
+    all_runs = diagram.fitted.all_runs
     first_steps = sum(x.first_steps for x in all_runs)
     assert 3.9 < sum(x.steps for x in all_runs) / first_steps < 4.2
     assert diagram.transitions[0].sampling_error > 0.005 * 1300 and not diagram.shortfalls
@@ -209,7 +209,7 @@ def test_a_spent_budget_is_named_and_a_wider_range_keeps_all_runs(monkeypatch, t
     cut = diagram_of(tmp_path, SOLUTIONS, "", GOAL + "most_steps = 1")
     assert "covered all melting; raise most_steps" in cut.shortfalls[0]
     wider = analyse(write(tmp_path, SOLUTIONS, "temperatures_K = [400, 800]", GOAL))
-    before, after = ([{*x.anchors} for x in y._fitted.all_runs] for y in (cut, wider))
+    before, after = ([{*x.anchors} for x in y.fitted.all_runs] for y in (cut, wider))
     assert before == after
 
 
@@ -218,7 +218,7 @@ def test_a_folder_that_single_phases_have_begun_has_all_states(monkeypatch, tmp_
     path = write(tmp_path, LINE, "temperatures_K = [1200, 1380]", GOAL)
     for name in ("fcc", "melt"):
         run(path, Alone(), only=name)
-    assert has_first_pass(analyse(path)._fitted)
+    assert has_first_pass(analyse(path).fitted)
 
 
 @pytest.mark.parametrize(
@@ -269,6 +269,6 @@ def test_a_melt_that_separates_gets_full_mixed_states(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, models)
     path = write(tmp_path, SOLUTIONS, "temperatures_K = [900, 1450]", GOAL)
     run(path, Alone())
-    states = analyse(path)._fitted.get_runs("melt").states
+    states = analyse(path).fitted.get_runs("melt").states
     steps = [means.steps for state, means in states.items() if 0 < state.fraction < 1]
     assert len(steps) > 5 and min(steps) >= 1000

@@ -196,13 +196,13 @@ def test_b2_orders_where_the_ising_model_does(brass, x, exact):
 @pytest.mark.parametrize("factor", [5, 20])
 def test_a_stronger_coupling_opens_no_gap_where_the_order_sets_in(brass, factor):
     """A correction keeps the model's order. The last member has 1 % more coupling."""
-    hulls = brass._equilibria.binary.hulls
+    hulls = brass.equilibria.binary.hulls
     (table_eV,) = hulls.tabulate([x.shifts for x in hulls.phases])
     assert {len(row) for row in hulls.shift([factor * table_eV[..., -1]]).rows} == {1}
 
 
 def test_a_superstructure_ends_within_a_solution_only_if_that_covers_its_end(gamma):
-    solution, ordered = gamma._equilibria.free_energies
+    solution, ordered = gamma.equilibria.free_energies
     assert mark_ends_in_solution(ordered, [solution, ordered]).tolist() == [True, False]
     assert not mark_ends_in_solution(solution, [solution, ordered]).any()
 

@@ -32,7 +32,7 @@ def melting_at(kelvin, superheating=1.25, supercooling=0.7):
 
 
 def text_of(diagram):
-    return " ".join(" ".join(lines(diagram._fitted)).split())
+    return " ".join(" ".join(lines(diagram.fitted)).split())
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_transition_is_found_without_a_range(tmp_path, monkeypatch, kelvin, limi
     diagram = diagram_of(tmp_path, TWO, "", f"[goal]\nerror_K = {kelvin / 100}")
     (found,) = diagram.transitions
     assert abs(score(found, kelvin)) < 3
-    assert (found.verdict, shortfalls(diagram._fitted)) == ("ok", [])
+    assert (found.verdict, shortfalls(diagram.fitted)) == ("ok", [])
     assert "the run has chosen the range" in text_of(diagram)
     before = {*tmp_path.rglob("*.npz")}
     assert run(str(tmp_path / "phases.toml"), Alone()) == 0
@@ -69,9 +69,9 @@ def test_range_reaches_down_for_a_second_crystal_but_not_for_ever(tmp_path, monk
     (found,) = (x for x in diagram.transitions if x.is_stable)
     assert abs(score(found, 1500)) < 3
     assert found.reason_kinds == ([] if highest_K else ["missing_phase"])
-    low_K, lacking = diagram._fitted.system.temperatures_K[0], shortfalls(diagram._fitted)
+    low_K, lacking = diagram.fitted.system.temperatures_K[0], shortfalls(diagram.fitted)
     assert ("bcc" in diagram.phases, len(lacking)) == ((True, 0) if highest_K else (False, 1))
-    melt = diagram._fitted.all_runs[[x.name for x in diagram._fitted.system.phases].index("melt")]
+    melt = diagram.fitted.all_runs[[x.name for x in diagram.fitted.system.phases].index("melt")]
     assert min(x.temperature_K for x in melt.anchors) > 1.1 * min(melt.states).temperature_K
     assert 400 < low_K < 900 and all(f"begin below {low_K:g} K" in x for x in lacking)
 
@@ -98,7 +98,7 @@ def test_no_crystal_is_drawn_as_stable_above_a_melt_that_boils(tmp_path, monkeyp
     other = Model(lambda T, P, x: models["fcc"].excess(T, P, x) + 0.02)
     use(monkeypatch, models | {"melt": melt, "bcc": other})
     diagram = diagram_of(tmp_path, THREE, "temperatures_K = [1100, 1900]", "[goal]\nerror_K = 30")
-    lines = make_figure(diagram._fitted).axes[0].lines
+    lines = make_figure(diagram.fitted).axes[0].lines
     kelvins, heights_meV = next(x for x in lines if x.get_label() == "fcc").get_data()
     assert 1390 < kelvins[np.isfinite(heights_meV)].max() < 1600
     assert not (heights_meV[kelvins > 1350] < 1).any()
@@ -119,7 +119,7 @@ def test_search_begins_anew_at_another_pressure(tmp_path, monkeypatch):
 def test_phases_that_never_cross_end_the_search(tmp_path, monkeypatch):
     use(monkeypatch, {"fcc": FCC, "melt": Model(lambda T, P, x: FCC.excess(T, P, x) + 0.1)})
     diagram = diagram_of(tmp_path, TWO, "")
-    assert "give temperatures_K" in shortfalls(diagram._fitted)[0]
+    assert "give temperatures_K" in shortfalls(diagram.fitted)[0]
 
 
 def test_given_range_stays_and_damaged_choices_are_named(tmp_path, monkeypatch):
@@ -143,8 +143,8 @@ def test_crystal_that_transforms_gets_the_mean_shape_of_its_free_cell(tmp_path, 
     (found,) = diagram.transitions
     assert (abs(score(found, 1300)) < 3, found.verdict) == (True, "ok")
     assert "fcc has a fixed shape" in text_of(diagram)
-    assert numbers(diagram._fitted)["phases"]["fcc"]["folder"] == "fcc.216.held"
-    a, _, c = diagram._fitted.system.phases[0].unit.cell.lengths()
+    assert numbers(diagram.fitted)["phases"]["fcc"]["folder"] == "fcc.216.held"
+    a, _, c = diagram.fitted.system.phases[0].unit.cell.lengths()
     assert c / a == pytest.approx(0.98 * (8 / 3) ** 0.5, rel=1e-4)
     # the user's word counts, and the first runs are still there
     before = {*tmp_path.rglob("fcc/state*/00000.npz")}
@@ -160,7 +160,7 @@ def test_melt_that_freezes_too_soon_gets_more_atoms(tmp_path, monkeypatch, more,
 
     use(monkeypatch, {"fcc": FCC, "melt": replace(MELT, change_in_box=freezes)})
     diagram = diagram_of(tmp_path, TWO, RANGE, more)
-    assert diagram._fitted.system.phases[1].n_atoms == n_atoms
+    assert diagram.fitted.system.phases[1].n_atoms == n_atoms
     assert [x.verdict for x in diagram.transitions] == ([] if more else ["ok"])
     # the user may write down the choice
     before = {*tmp_path.rglob("*.npz")}
@@ -189,7 +189,7 @@ def test_dissipation_sets_the_length_of_the_switches(tmp_path, monkeypatch):
     line, state, scores = 'melt = { melt = "Cu" }', "temperatures_K = 1300", []
     for seed in range(8):
         diagram = diagram_of(tmp_path / str(seed), line, state, f"[run]\nseed = {seed}")
-        found, (phase,) = diagram.free_energy("melt", 1300), diagram._fitted.fits
+        found, (phase,) = diagram.free_energy("melt", 1300), diagram.fitted.fits
         at = np.array([1300.0, 0.0, 0.0])
         momenta = phase.free_energy.analytic(at) - next(iter(phase.runs.anchors.values())).value_eV
         exact = MELT.g(phase.runs.phase, *at) + momenta
@@ -204,10 +204,10 @@ def test_figure_has_the_transition_and_at_one_temperature_both_errors(tmp_path, 
     members = replace(MELT, offsets=lambda *_: np.linspace(-0.004, 0.004, 4))
     use(monkeypatch, {"fcc": replace(FCC, offsets=lambda *_: np.zeros(4)), "melt": members})
     diagram = diagram_of(tmp_path / "range", TWO, RANGE)
-    (text,) = make_figure(diagram._fitted).axes[0].texts
+    (text,) = make_figure(diagram.fitted).axes[0].texts
     assert text.get_text().startswith(f"fcc → melt: {diagram.transitions[0].mean:.1f} ± ")
     diagram = diagram_of(tmp_path / "one", TWO, "temperatures_K = 1200")
-    bands = [x for x in make_figure(diagram._fitted).axes[0].collections if x.get_paths()]
+    bands = [x for x in make_figure(diagram.fitted).axes[0].collections if x.get_paths()]
     sizes = sorted(tuple(np.ptp(x.get_paths()[0].vertices, axis=0)) for x in bands)
     gap = 2e3 * diagram.difference("fcc", "melt", 1200)
     assert np.ravel(sizes[-2:]) == pytest.approx([0.5, gap.sampling_error, 0.5, gap.model_error])
@@ -216,7 +216,7 @@ def test_figure_has_the_transition_and_at_one_temperature_both_errors(tmp_path, 
 def test_phases_without_a_common_state_are_drawn_without_a_transition(tmp_path, monkeypatch):
     use(monkeypatch, melting_at(1400, 0.85, 1.2))
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1900]", "[run]\natoms = 200")
-    ax = make_figure(diagram._fitted).axes[0]
+    ax = make_figure(diagram.fitted).axes[0]
     assert all(np.isnan(x.get_ydata()).all() for x in ax.lines if x.get_linestyle() == "-")
     assert "no second (meta)stable phase" in [x.get_label() for x in ax.findobj(PolyCollection)]
 
@@ -232,7 +232,7 @@ def test_states_that_have_boiled_get_no_boundary(tmp_path, monkeypatch):
     run(path, Alone())
     diagram = analyse(path)
     assert not any(diagram.tie_lines(kelvin) for kelvin in range(1400, 1700, 10))
-    drawn = make_figure(diagram._fitted)
+    drawn = make_figure(diagram.fitted)
     assert all(np.isnan(x.get_xdata()).all() for x in drawn.axes[0].lines)
     assert "not determined" in [x.get_text() for x in drawn.legends[0].texts]
 
@@ -243,5 +243,5 @@ def test_the_search_ends_where_the_melt_becomes_a_glass(tmp_path, monkeypatch):
     diagram = diagram_of(tmp_path, TWO, "")
     (sentence,) = diagram.shortfalls
     assert "would cross near 1" in sentence and "melt does not flow at 1890 K" in sentence
-    choices = diagram._fitted.system.choices
+    choices = diagram.fitted.system.choices
     assert len(choices.middles_K) < 4 and not choices.boxes

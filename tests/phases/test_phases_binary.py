@@ -80,7 +80,7 @@ def test_eutectic_for_every_member(monkeypatch, tmp_path):
     for kelvin in (800, 850, 900):  # the solvus is a tangent, whatever the grid of the hull
         (line,) = diagram.tie_lines(kelvin)
         x = np.add.outer([end.mean for end in line.fractions], [-1e-5, 1e-5])
-        g = diagram._fitted.free_energies[0](make_states(kelvin, 0, x))
+        g = diagram.fitted.free_energies[0](make_states(kelvin, 0, x))
         chord_eV = (g[1, 0] - g[0, 0]) / (x[1, 0] - x[0, 0])
         assert np.ravel(np.diff(g) / np.diff(x)) == pytest.approx(chord_eV, abs=2e-4)
     members = [eutectic(crystal, molten(0.13 + x, 1350, 1230))[0] - exact[0] for x in changes_eV]
@@ -90,7 +90,7 @@ def test_eutectic_for_every_member(monkeypatch, tmp_path):
         main(
             [
                 "phases",
-                diagram._fitted.system.file.path,
+                diagram.fitted.system.file.path,
                 "--analyse",
                 "--plot",
                 str(tmp_path / "x.png"),
@@ -125,7 +125,7 @@ def test_a_gap_of_the_melt_that_the_crystal_nearly_hides(monkeypatch, tmp_path, 
     assert verdicts == {"monotectic": verdict, "critical": verdict, "transition": "ok"}
     if verdict == "doubtful":  # it is no other topology, and its tie line at 1100 K has no goal
         assert not other_points(diagram.transitions, diagram.transitions[-1:])
-        assert sum(runs.steps for runs in diagram._fitted.all_runs) < 200_000
+        assert sum(runs.steps for runs in diagram.fitted.all_runs) < 200_000
 
 
 @pytest.mark.slow
@@ -160,7 +160,7 @@ def test_a_melt_that_changes_far_below_its_liquidus(monkeypatch, tmp_path, heat_
     phases = SOLUTIONS.split("\n")[1] + '\nAg = { structure = "fcc", formula = "Ag" }'
     more = '[goal]\nerror_K = 20\n[run]\nstates = "all"'
     diagram = diagram_of(tmp_path, phases, "temperatures_K = [600, 1400]", more)
-    assert bool(diagram._fitted.get_runs("melt").left_out) == bool(heat_eV)
+    assert bool(diagram.fitted.get_runs("melt").left_out) == bool(heat_eV)
     for kelvin in (800, 1000, 1200):
         end = diagram.tie_lines(kelvin)[0].fractions[0]
         assert end.verdict == "ok"

@@ -156,7 +156,7 @@ def test_lines_and_their_triple_point(use, tmp_path, capsys):
     exact = fsolve(lambda y: [gap(truths, "fcc", x)(*y) for x in ("bcc", "melt")], [1400, 4])
     for result, value in zip((kelvin, pressure), exact, strict=True):
         assert abs(score(result, value)) < 3
-    assert np.isnan(found.temperature_K) and len(found._lines) == 3
+    assert np.isnan(found.temperature_K) and len(found.lines) == 3
     save(figure(replace(found, results=dict([*found.results.items()][:-2]))), "lines.png")
 
 
@@ -227,12 +227,12 @@ def test_a_eutectic_with_other_zeros_of_energy(use, tmp_path):
     assert [*found.results][1:] == ["fcc → melt at x = 1", "fcc → melt at x = 0"]
     for result, kelvin in zip(found.results.values(), exact, strict=True):
         assert abs(score(result, kelvin)) < 2.5 < 4 < abs(result.shift) / result.sampling_error
-    assert len(found._differences) <= 10 and not found.tie_lines
+    assert len(found.differences) <= 10 and not found.tie_lines
     truths = changed({"fcc": regular(0.26), "melt": molten(0.09, 1310, 1270)})
     found = verify_transitions("phases.toml", dft(models, truths))
     assert {line.phases for line in found.tie_lines} == {*product(models, models)} - {("melt",) * 2}
     scores, without = tie_scores(found, truths)
-    assert 0.4 < rms(scores) < 1.5 < 3 < rms(without) and len(found._differences) <= 22
+    assert 0.4 < rms(scores) < 1.5 < 3 < rms(without) and len(found.differences) <= 22
 
 
 def tie_scores(found, truths):
@@ -282,8 +282,8 @@ def test_a_miscibility_gap_and_its_critical_point(use, tmp_path, capsys):
     assert "leave out --no-tie-lines" in capsys.readouterr().err
     # the point moves by one atom, and keeps its cells
     cells = SmallCells(
-        diagram._fitted,
-        small_starts(diagram._fitted.system, 32),
+        diagram.fitted,
+        small_starts(diagram.fitted.system, 32),
         Path("verify/cells-32"),
         print,
     )

@@ -90,10 +90,10 @@ def test_melting_point_has_true_errors(melting, tmp_path):
 )
 def test_advice_on_box_and_time_step_reaches_the_goal(melting, tmp_path, run_table, keys):
     more = f"[goal]\nerror_K = 2.2\n[run]\n{run_table}"
-    (sentence,) = shortfalls(diagram_of(tmp_path / "first", TWO, RANGE, more)._fitted)
+    (sentence,) = shortfalls(diagram_of(tmp_path / "first", TWO, RANGE, more).fitted)
     assert f"give [run] {keys}," in sentence
     more += "\n" + keys.replace(" and ", "\n")
-    assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more)._fitted)
+    assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more).fitted)
 
 
 @pytest.mark.slow
@@ -122,7 +122,7 @@ def test_two_crystals_are_resolved_no_further_than_asked(melting, tmp_path):
     for resolution_meV in 0, 0.5:
         more = f"[goal]\nerror_K = 8\nresolution_meV = {resolution_meV}\n[run]\natoms = 2000"
         more += "\ntimestep_factor = 0.1"
-        fitted = diagram_of(tmp_path / str(resolution_meV), THREE, RANGE, more)._fitted
+        fitted = diagram_of(tmp_path / str(resolution_meV), THREE, RANGE, more).fitted
         assert not shortfalls(fitted)
         (melt,) = (x for x in fitted.transitions if x.is_stable and "melt" in x.phases)
         assert melt.sampling_error < 8 and melt.verdict == "ok"
@@ -150,7 +150,7 @@ def test_free_energy_has_the_momenta_and_true_errors_far_from_its_anchors(meltin
 
 def test_steps_go_to_the_anchor_that_dissipates(melting, tmp_path):
     melting["melt"], melting["fcc"] = replace(MELT, friction_eV=10.0), replace(FCC, friction_eV=0.1)
-    crystal, melt = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 4")._fitted.all_runs
+    crystal, melt = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 4").fitted.all_runs
     of_crystal, of_melt = (sum(x.steps for x in runs.anchors.values()) for runs in (crystal, melt))
     assert 4 < of_melt / of_crystal < 25  # √(100 / 1.4) is best
 
@@ -176,7 +176,7 @@ def test_members_have_two_cumulants(melting, tmp_path):
     assert rms((found.members - found.mean - exact) / found.model_error_noise) < 1.6
     assert found.model_error == pytest.approx(exact.std(ddof=1), rel=0.1)
     assert (found.n_crossing, found.verdict) == (12, "ok")
-    assert "the mean of the members is -2" in " ".join(lines(diagram._fitted))
+    assert "the mean of the members is -2" in " ".join(lines(diagram.fitted))
 
 
 def test_skewed_members_are_doubted(melting, tmp_path):
@@ -193,7 +193,7 @@ def test_members_that_do_not_cross_are_not_dropped(melting, tmp_path):
     (found,) = diagram.transitions
     assert (found.n_crossing, len(found.members)) == (3, 9)
     assert found.model_error == pytest.approx(offsets_eV.std(ddof=1) / 1e-4, rel=0.06)
-    assert "fcc 67%, melt 33%" in "\n".join(lines(diagram._fitted))
+    assert "fcc 67%, melt 33%" in "\n".join(lines(diagram.fitted))
 
 
 def test_range_of_a_phase_ends_where_it_changes(melting, tmp_path):
@@ -228,16 +228,16 @@ def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatc
     monkeypatch.setattr(doubts, "SHORT", short)
     use(monkeypatch, melting)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [800, 1900]", "[goal]\nerror_K = 60")
-    assert diagram._fitted.fits[1].is_uneven == (verdict != "ok")
+    assert diagram.fitted.fits[1].is_uneven == (verdict != "ok")
     assert diagram.transitions[0].verdict == verdict
 
 
 def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
     melting["fcc"] = replace(FCC, strays=lambda T, P, x: T > 1150)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1500]")
-    assert max(diagram._fitted.all_runs[0].anchors).temperature_K < 1150
+    assert max(diagram.fitted.all_runs[0].anchors).temperature_K < 1150
     assert abs(score(diagram.transitions[0], 1300)) < 3
-    (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]")._fitted)
+    (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]").fitted)
     assert "its thermodynamic integration fails" in sentence
 
 
@@ -249,7 +249,7 @@ def test_failed_integrations_are_only_logged(melting, tmp_path, monkeypatch):
 
     monkeypatch.setattr(job_kinds, "run_anchor", failing)
     path = write(tmp_path, TWO, "temperatures_K = [1000, 1500]", "[goal]\nerror_K = 60")
-    assert run(path, Alone(), report=said.append) == 0 and not shortfalls(analyse(path)._fitted)
+    assert run(path, Alone(), report=said.append) == 0 and not shortfalls(analyse(path).fitted)
     assert (tmp_path / "phases" / "events.log").read_text().count("fails in the thermo") == 2
     assert not any("fails" in line for line in said)
 
@@ -299,7 +299,7 @@ def test_lines_and_triple_point(melting, tmp_path):
     assert 0.4 < rms(scores) < 1.7
     assert 0.5 < rms(on_lines) < 1.5
     outputs = "--plot", str(tmp_path / "p.png"), "--report", str(tmp_path / "p.html")
-    assert main(["phases", diagram._fitted.system.file.path, "--analyse", *outputs]) == 0
+    assert main(["phases", diagram.fitted.system.file.path, "--analyse", *outputs]) == 0
     page, names = (tmp_path / "p.html").read_text(), " + ".join(point.phases)
     assert f"T of {names}" in page and f"P of {names}" in page and "fcc → melt at 0 GPa" in page
 
@@ -308,9 +308,9 @@ def test_pressures_are_added_where_their_gaps_limit_the_error(melting, tmp_path)
     melting["fcc"] = Model(lambda T, P, x: FCC.excess(T, P, x) + 0.004 * np.sin(P))
     state, more = "temperatures_K = [1250, 1350]\npressure_GPa = [0, 8]", "[goal]\nerror_meV = 0.5"
     diagram = diagram_of(tmp_path, TWO.split("\n")[0], state, more)
-    assert len(diagram._fitted.all_runs[0].columns) > 3
+    assert len(diagram.fitted.all_runs[0].columns) > 3
     found = diagram.free_energy("fcc", 1300, np.arange(9))
-    exact = melting["fcc"].g(diagram._fitted.system.phases[0], 1300, np.arange(9), 0)
+    exact = melting["fcc"].g(diagram.fitted.system.phases[0], 1300, np.arange(9), 0)
     assert found.sampling_error.max() < 6e-4
     assert np.ptp(found.mean - exact) < 4 * found.sampling_error.max()
 
@@ -319,7 +319,7 @@ def test_line_that_a_stable_phase_does_not_reach_is_said_to_be_missing(melting, 
     melting["fcc"] = replace(FCC, change=lambda T, P, x: MELTS if T > 1200 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1100, 1500]\npressure_GPa = [1, 2]")
     assert not diagram.transitions
-    assert "fcc ends near 12" in " ".join(lines(diagram._fitted))
+    assert "fcc ends near 12" in " ".join(lines(diagram.fitted))
 
 
 def test_transition_along_the_pressure(melting, tmp_path):
@@ -340,13 +340,13 @@ def blocks_in(folder):
 def test_smaller_error_wider_range_and_further_phase_keep_what_has_run(melting, tmp_path):
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1200]")
     assert not diagram.transitions
-    assert "would cross near 1290 K; a wider" in " ".join(lines(diagram._fitted))
+    assert "would cross near 1290 K; a wider" in " ".join(lines(diagram.fitted))
     before = blocks_in(tmp_path)
     diagram = diagram_of(tmp_path, THREE, "temperatures_K = [1000, 1400]", "[goal]\nerror_K = 4")
     assert diagram.transitions[0].sampling_error <= 4
     after = blocks_in(tmp_path)
     assert before.items() < after.items()
-    assert run(diagram._fitted.system.file.path, Alone()) == 0
+    assert run(diagram.fitted.system.file.path, Alone()) == 0
     assert blocks_in(tmp_path) == after
 
 
@@ -368,7 +368,7 @@ def test_other_input_in_a_finished_folder_is_refused(melting, tmp_path, phases, 
 
 
 def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
-    path = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 30")._fitted.system.file.path
+    path = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 30").fitted.system.file.path
     for block in (
         next(tmp_path.glob(f"phases/melt/{kind}-*/00000.npz")) for kind in ("state", "anchor")
     ):
@@ -379,7 +379,7 @@ def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
             analyse(path)
         block.unlink()
         assert run(path, Alone()) == 0
-        assert not shortfalls(analyse(path)._fitted)
+        assert not shortfalls(analyse(path).fitted)
 
 
 @pytest.mark.parametrize(
@@ -387,7 +387,7 @@ def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
     [("error_K = 1", "atoms = 1200"), ("error_K = 3\nmost_steps = 1", "most_steps")],
 )
 def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, goal, advice):
-    path = diagram_of(tmp_path, TWO, RANGE, f"[goal]\n{goal}")._fitted.system.file.path
+    path = diagram_of(tmp_path, TWO, RANGE, f"[goal]\n{goal}").fitted.system.file.path
     assert main(["phases", path, "--analyse"]) == 1
     assert advice in " ".join(capsys.readouterr().out.split())
 
@@ -398,24 +398,22 @@ def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, g
 def test_a_small_melt_that_seems_to_freeze_needs_more_atoms(melting, tmp_path, n_atoms, advice):
     melting["melt"] = replace(MELT, change=lambda *_: FREEZES)
     phases = TWO.replace("melt = {", f"melt = {{ atoms = {n_atoms},")
-    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE)._fitted)[0]
+    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE).fitted)[0]
 
 
 def test_a_gas_is_told_to_take_a_volume(melting, tmp_path):
     melting["melt"] = replace(MELT, change=lambda *_: BOILS)
-    assert (
-        "a gas needs [state] volume_A3" in shortfalls(diagram_of(tmp_path, TWO, RANGE)._fitted)[0]
-    )
+    assert "a gas needs [state] volume_A3" in shortfalls(diagram_of(tmp_path, TWO, RANGE).fitted)[0]
 
 
 def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
     melting["bcc"] = replace(BCC, change=lambda *_: SHEARS)
     diagram = diagram_of(tmp_path, THREE, RANGE, "[run]\natoms = 200")
     assert diagram.phases == ("fcc", "melt")
-    (sentence,) = shortfalls(diagram._fitted)
+    (sentence,) = shortfalls(diagram.fitted)
     assert sentence.startswith("bcc: is unstable in the whole range")
     assert "atoms = 500" in sentence
-    assert missing_phases(diagram._fitted, {"bcc": "omit it"}) == [f"{sentence}, or omit it"]
+    assert missing_phases(diagram.fitted, {"bcc": "omit it"}) == [f"{sentence}, or omit it"]
     renamed = THREE.replace("bcc = {", "large = { atoms = 500,")
     melting["large"], before = BCC, blocks_in(tmp_path)
     assert diagram_of(tmp_path, renamed, RANGE).phases == ("fcc", "melt", "large")
@@ -425,10 +423,10 @@ def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
 def test_transition_where_a_phase_has_not_held_is_not_denied(melting, tmp_path):
     melting["melt"] = replace(MELT, change=lambda T, P, x: FREEZES if T < 1480 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1700]")
-    (sentence,) = shortfalls(diagram._fitted)
+    (sentence,) = shortfalls(diagram.fitted)
     assert float(sentence.split("would cross near ")[1].split()[0]) == pytest.approx(1300, abs=30)
-    assert "no transition" not in " ".join(lines(diagram._fitted))
-    assert not shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1350, 1700]")._fitted)
+    assert "no transition" not in " ".join(lines(diagram.fitted))
+    assert not shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1350, 1700]").fitted)
 
 
 def test_table_json_status_and_figure(melting, tmp_path, capsys):

@@ -89,7 +89,7 @@ def test_a_eutectic_below_the_end_of_the_melt_is_found_and_doubted(run, tmp_path
 
 def test_an_end_of_the_range_that_is_to_stay_gets_no_further_room(run, monkeypatch):
     """Extrapolated phases may reach both ends, where further temperatures would not help."""
-    diagram = run(CRYSTALS | {"melt": LIQUID}, PURE + MELT, None)._fitted
+    diagram = run(CRYSTALS | {"melt": LIQUID}, PURE + MELT, None).fitted
     low_K, high_K = diagram.system.temperatures_K
     monkeypatch.setattr(diagram.binary, "find_cut_ends", lambda: {0: "melt", 1: "Cu"})
     monkeypatch.setattr(_advice, "estimate_melting_limits_K", lambda *_: [low_K, 0.9 * high_K])
@@ -152,14 +152,14 @@ def test_a_melt_that_still_falls_at_the_end_of_its_fractions(run):
     (line,) = diagram.tie_lines(1000)
     assert line.phases == ("Cu", "Ag") and line.fractions[0].reason_kinds == ["extrapolated"]
     assert "give melt wider fractions" in diagram.unknown_fields[0].sentence
-    assert "melt is still stable at 1000 K" in diagram._fitted.range_notes[0]
-    melt = diagram._fitted.phase("melt")
+    assert "melt is still stable at 1000 K" in diagram.fitted.range_notes[0]
+    melt = diagram.fitted.phase("melt")
     states = make_states(1100, 0, [0.02, 0.05, 0.1, 0.3, 0.6])
     continued = LinearCombination.at(continue_phase(melt, (0, 1)), states)
     assert continued.value[:2] == pytest.approx(melt(states[:2]), abs=1e-12)
     assert (np.diff(continued.sampling_error[1:]) > 0).all()
     fitted_eV = continued.value - melt.analytic.compute_momenta_eV(states)
-    exact_eV = LIQUID.g(diagram._fitted.get_runs("melt").phase, *states.T)
+    exact_eV = LIQUID.g(diagram.fitted.get_runs("melt").phase, *states.T)
     assert (np.abs(fitted_eV - exact_eV) < 2.5 * continued.sampling_error).all()
 
 
@@ -213,13 +213,13 @@ def test_the_run_widens_solutions_and_finds_its_temperatures(run, tmp_path):
     scores = []
     for seed in range(3):
         diagram = run(PERITECTIC, write_peritectic(", widen = true"), None, seed)
-        assert not (diagram.unknown_fields or diagram.shortfalls or diagram._fitted.range_notes)
+        assert not (diagram.unknown_fields or diagram.shortfalls or diagram.fitted.range_notes)
         assert [x.verdict for x in diagram.transitions] == ["ok"] * 3
         point = find_point(diagram, "peritectic")
         assert point.equation == "melt + bcc → fcc"
         scores += map(score, diagram.transitions, (900, exact_K, 1600))
         scores += map(score, point.compositions, exact)
-        bcc, fcc, _ = (x.fractions for x in diagram._fitted.system.phases)
+        bcc, fcc, _ = (x.fractions for x in diagram.fitted.system.phases)
         assert exact[0] < bcc[1] <= 0.5 and 0.35 <= fcc[0] < exact[1]
     assert 0.5 < rms(scores) < 1.5
     path = tmp_path / "2" / "phases" / "choices.json"
@@ -232,7 +232,7 @@ def test_solutions_on_one_lattice_are_not_widened_into_each_other(run):
     line = '{} = {{ structure = "fcc", formula = "CuAg", fractions = {}, widen = true }}\n'
     phases = line.format("left", [0, 0.2]) + line.format("right", [0.65, 1])
     diagram = run(dict.fromkeys(("left", "right"), regular(0.0)), phases, [900, 1000])
-    assert [x.fractions for x in diagram._fitted.system.phases] == [(0, 0.35), (0.5, 1)]
+    assert [x.fractions for x in diagram.fitted.system.phases] == [(0, 0.35), (0.5, 1)]
     assert diagram.unknown_fields and not diagram.tie_lines(950)
 
 
@@ -244,7 +244,7 @@ def test_two_parts_of_one_solution_do_not_compete_by_extrapolation(run):
     diagram = run(models, phases, [900, 1500])
     assert [x.phases for x in diagram.transitions] == [("right", "melt"), ("left", "melt")]
     assert [x.verdict for x in diagram.transitions] == ["ok", "ok"] and diagram.unknown_fields
-    left, right, _ = diagram._fitted.binary.extrapolation.phases
+    left, right, _ = diagram.fitted.binary.extrapolation.phases
     assert (left.fractions, right.fractions) == ((0, 0.5), (0.5, 1))
 
 
@@ -272,7 +272,7 @@ def test_a_phase_that_is_stable_elsewhere_is_a_rival_where_it_ties(run, above_eV
 def test_a_column_that_was_only_tried_too_hot_leaves_no_hole_in_a_compound(run, monkeypatch):
     models = {"B2": Ordered(regular(0.0).excess, highest_K=700)}
     use_ordered(monkeypatch, models)
-    runs = run(models, B2, [560, 749])._fitted.get_runs("B2")
+    runs = run(models, B2, [560, 749]).fitted.get_runs("B2")
     column = [*runs.columns.values()][1]
     states = make_states([600, 720, 760], 0, column.fraction)
     whole = runs.sampled_range.classify(states).tolist()
@@ -292,7 +292,7 @@ def test_a_solution_that_orders_is_widened_only_into_a_compound_that_disorders(
 ):
     models = {"B2": Ordered(regular(0.0).excess, highest_K=disorder_K)}
     use_ordered(monkeypatch, models)
-    compounds = run(models, B2, [600, 749])._fitted.free_energies
+    compounds = run(models, B2, [600, 749]).fitted.free_energies
     solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.35] }\n'
     system = read_system(write(tmp_path, solution + B2, "temperatures_K = [800, 900]"))
     runs = SimpleNamespace(phase=system.phases[0], restrained_states=restrained, system=system)
@@ -318,7 +318,7 @@ def test_one_odd_state_does_not_end_a_column(run, odd_K, is_whole):
         LIQUID, change=lambda T, P, x: SEPARATES if x == 0.5 and odd_K[0] < T < odd_K[1] else ""
     )
     diagram = run(CRYSTALS | {"melt": melt}, PURE + MELT, [700, 1400])
-    column = diagram._fitted.get_runs("melt").columns[0, 0.5]
+    column = diagram.fitted.get_runs("melt").columns[0, 0.5]
     assert len(column.changes) == (1 if is_whole else 2)
     assert find_point(diagram, "eutectic").verdict == ("ok" if is_whole else "doubtful")
 
@@ -419,12 +419,12 @@ def test_a_solution_is_not_extrapolated_to_where_it_has_melted(run, monkeypatch)
     diagram = run({"bcc": crystal, "melt": molten(0.0, 1400, 1100)}, phases + MELT, [1100, 1200])
 
     def find_reach(diagram):
-        fields = diagram._fitted.binary.extrapolated.find_fields(1200)
+        fields = diagram.fitted.binary.extrapolated.find_fields(1200)
         return max(field.high for field in fields if field.phase == 0)
 
     assert find_reach(diagram) < 0.25 and diagram.unknown_fields
     monkeypatch.setattr(SampledRange, "has_melted", SampledRange.has_disordered)
-    assert find_reach(analyse(diagram._fitted.run_file)) > 0.5
+    assert find_reach(analyse(diagram.fitted.run_file)) > 0.5
 
 
 @pytest.mark.slow
@@ -457,7 +457,7 @@ def test_a_solution_is_not_extrapolated_below_the_other_element(run, monkeypatch
     models = {"fcc": Model(compute_excess_eV), "B2": compound, "Ag": regular(0.0)}
     solution = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 0.1] }\n'
     diagram = run(models, solution + COMPOUND + PURE.partition("\n")[2], [600, 800])
-    crystal, _, silver = diagram._fitted.binary.extrapolation.phases
+    crystal, _, silver = diagram.fitted.binary.extrapolation.phases
     pure = make_states([600, 700, 800], 0, 1)
     assert crystal(pure) == pytest.approx(silver(pure) + 1e-3, abs=1e-9)
     assert (continue_phase(crystal.original, (0, 1))(pure) < silver(pure) - 0.5).all()
@@ -471,7 +471,7 @@ def test_a_solution_that_orders_is_not_extrapolated_past_a_compound(run, change,
     phases = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 0.2] }\n'
     phases += COMPOUND + PURE.partition("\n")[2]
     diagram = run({"fcc": solution, "B2": compound, "Ag": regular(0.0)}, phases, [600, 800])
-    first, *_ = diagram._fitted.binary.extrapolated.find_fields(800)
+    first, *_ = diagram.fitted.binary.extrapolated.find_fields(800)
     assert (first.high > 0.51) == passes and first.high > 0.49 and diagram.unknown_fields
 
 
@@ -497,7 +497,7 @@ def test_a_compound_that_disorders_below_the_range_is_left_out_at_once(run, monk
     phases = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }\n'
     diagram = run(models, phases + B2.replace("] }", "], widen = true }\n") + MELT, None)
     assert not diagram.shortfalls and any("B2 is left out" in note for note in diagram.notes)
-    assert len(diagram._fitted.all_runs[1].find_column(0.5).changes) <= 2
+    assert len(diagram.fitted.all_runs[1].find_column(0.5).changes) <= 2
     assert not any("antisites" in note for note in diagram.notes)
 
 

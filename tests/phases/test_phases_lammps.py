@@ -97,7 +97,7 @@ def test_a_soft_crystal_gets_the_phonons_that_its_box_lacks(tmp_path):
     for n_bonds, (depth_eV, r_A) in zip((4, 1.5, 1.5), bonds.values(), strict=True):
         exact -= n_bonds * depth_eV * (1 - np.exp(0.5 * (r_A - 3.6))) ** 2 / (K * 2)
     found = diagram.free_energy("b2", 2) / (K * 2)
-    (runs,) = diagram._fitted.all_runs
+    (runs,) = diagram.fitted.all_runs
     term_kT = runs.measure_phonon_term_kT(*runs.anchors)
     assert abs(found.mean - exact) < 2 * found.sampling_error < exact - (found.mean - term_kT)
 
@@ -147,7 +147,7 @@ def test_melt_of_two_alike_elements_has_the_entropy_of_mixing_and_their_masses(t
 
 
 def changes_of(diagram):
-    columns = diagram._fitted.all_runs[0].columns.values()
+    columns = diagram.fitted.all_runs[0].columns.values()
     return {change for column in columns for change in column.changes.values()}
 
 
@@ -171,7 +171,7 @@ def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, c
     (change,) = changes_of(diagram)
     assert change in changes
     assert not diagram.phases
-    assert shortfalls(diagram._fitted)[0].startswith("x: is unstable in the whole range")
+    assert shortfalls(diagram.fitted)[0].startswith("x: is unstable in the whole range")
 
 
 @pytest.mark.slow
@@ -184,7 +184,7 @@ def test_slow_melt_gets_the_steps_to_flow(tmp_path, monkeypatch):
 
     monkeypatch.setattr(StateDynamics, "record", demanding)
     diagram = diagram_of(tmp_path, ARGON, "temperatures_K = 55", 'x = { melt = "Ar", atoms = 108 }')
-    (state,) = diagram._fitted.all_runs[0].states.values()
+    (state,) = diagram.fitted.all_runs[0].states.values()
     assert 1000 < state.steps <= 6000
 
 
@@ -406,7 +406,7 @@ def test_swaps_of_any_pair_style_give_the_ideal_solution(tmp_path):
         'elements = ["Ar", "Kr"]',
     )
     gaps_kT, errors_kT = [], []
-    for state in (x for x in diagram._fitted.all_runs[0].states.values() if x.state.fraction):
+    for state in (x for x in diagram.fitted.all_runs[0].states.values() if x.state.fraction):
         (slope,), (kelvin, _, x) = (
             (m for m in state.means if m.kind.startswith("slope")),
             state.state,

@@ -85,7 +85,7 @@ def test_melting_line_of_lennard_jones_obeys_clausius_and_clapeyron(tmp_path):
     assert abs(found.mean - kelvins[-1]) < 3 * np.hypot(found.sampling_error, errors[-1])
     crystal, melt = (
         np.interp(found.mean, *np.transpose([(x[0], y.volume_A3) for x, y in runs.states.items()]))
-        for runs in alone._fitted.all_runs
+        for runs in alone.fitted.all_runs
     )
     slope = (melt - crystal) / EV_A3_GPA / (found.entropy_k * BOLTZMANN_EV_K)
     assert slopes[-1] == pytest.approx(slope, rel=0.06)

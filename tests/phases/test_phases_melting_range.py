@@ -126,10 +126,10 @@ def test_melting_range_of_a_subregular_solution_with_both_errors(tmp_path, monke
     assert column(found, "model_error")[[0, 5]] == pytest.approx(spreads[[0, 5]], rel=0.1)
     assert found.solidus.mean < crossing.mean < found.liquidus.mean
     assert (crossing.is_t0, found.solidus.verdict, found.liquidus.verdict) == (True, "ok", "ok")
-    text = "\n".join(lines(diagram._fitted))
+    text = "\n".join(lines(diagram.fitted))
     assert "T₀ of fcc → melt" in text and "partition coefficient" in text
-    assert numbers(diagram._fitted)["melting_ranges"][0]["elements"] == tuple(ELEMENTS)
-    assert len(make_figure(diagram._fitted).axes) == 2
+    assert numbers(diagram.fitted)["melting_ranges"][0]["elements"] == tuple(ELEMENTS)
+    assert len(make_figure(diagram.fitted).axes) == 2
 
 
 @pytest.mark.slow
@@ -153,7 +153,7 @@ def test_end_at_which_a_phase_does_not_hold_is_not_ok(tmp_path, monkeypatch):
     assert found.partition_at_solidus.verdict != "ok"
     diagram = made_up(tmp_path / "none", monkeypatch, change=lambda *_: ORDERS)
     assert not diagram.melting_ranges
-    assert "fcc: has no melting range" in shortfalls(diagram._fitted)[0]
+    assert "fcc: has no melting range" in shortfalls(diagram.fitted)[0]
 
 
 @pytest.mark.slow
@@ -166,9 +166,9 @@ def test_one_end_is_given_without_the_other(tmp_path, monkeypatch):
     (found,) = diagram.melting_ranges
     assert abs(found.liquidus.mean - exact()[5]) < 3 * found.liquidus.sampling_error
     assert (np.isnan(found.solidus.mean), found.solidus.verdict) == (True, "invalid")
-    assert shortfalls(diagram._fitted) == ["the solidus of fcc is not found"]
-    assert "no composition of melt" in " ".join(lines(diagram._fitted))
-    assert make_figure(diagram._fitted)
+    assert shortfalls(diagram.fitted) == ["the solidus of fcc is not found"]
+    assert "no composition of melt" in " ".join(lines(diagram.fitted))
+    assert make_figure(diagram.fitted)
 
 
 def morse(*kinds):

@@ -106,7 +106,7 @@ def test_linear_members_have_no_limit(tmp_path, monkeypatch):
 
     monkeypatch.setattr(Store, "write", write)
     diagram = make_diagram(tmp_path, monkeypatch, 0.5, offsets_eV=np.linspace(-0.01, 0.01, 9))
-    content = numbers(diagram._fitted)
+    content = numbers(diagram.fitted)
     assert diagram.transitions[0].verdict == "ok"
     assert min(content["transitions"][0]["distances"]) > 0.4
     assert content["phases"]["melt"]["distance_limit"] is None
@@ -191,7 +191,7 @@ def test_a_steep_shift_is_believed_unless_the_diagram_was_stored_without_distanc
     offsets_eV = np.array([-0.01, 0.01])
     melt = replace(MELT, offsets=lambda T, *_: offsets_eV - 2e-4 * (T - 1300))
     use(monkeypatch, {"melt": melt, "fcc": replace(FCC, offsets=lambda *_: 0 * offsets_eV)})
-    fitted = diagram_of(tmp_path, TWO, RANGE)._fitted
+    fitted = diagram_of(tmp_path, TWO, RANGE).fitted
     phases = tuple(replace(phase, distances=None) for phase in fitted.data.phases)
     (found,), (stored,) = (
         fitted.transitions,
@@ -217,5 +217,5 @@ def test_the_advice_fits_the_source_of_the_members(keys, words):
 
 def test_a_diagram_without_distances_keeps_the_members_that_meet_a_target():
     diagram = Diagram.load(Path(__file__).parents[2] / "examples/23-ga-as/anchored.json")
-    targets = [point for point in diagram._equilibria.anchored.transitions if point._is_target]
+    targets = [point for point in diagram.equilibria.anchored.transitions if point.is_target]
     assert [point.n_crossing for point in targets] == [32] * 3

@@ -115,7 +115,7 @@ def test_errors_of_the_range_and_of_the_free_energy(tmp_path, monkeypatch):
 
 def measure_antisites(diagram, kelvins, x):
     """Return g of the positions above that of the perfect crystal, and its errors."""
-    phase, states = diagram._fitted.phase("B2"), make_states(kelvins, 0.0, x)
+    phase, states = diagram.fitted.phase("B2"), make_states(kelvins, 0.0, x)
     rows = phase.fit.basis(states)
     rows[:, : len(phase.fit.basis.first.orders)] = 0
     values_eV = phase.analytic.antisites(states) + rows @ phase.fit.coefficients
@@ -127,7 +127,7 @@ def test_a_range_that_ends_at_the_stoichiometry_is_run_on_both_sides(tmp_path, m
     use_in_memory(monkeypatch, {"B2": COMPOUND})
     diagram_of(tmp_path, B2.replace("0.58", "0.5"), RANGE).save(tmp_path / "saved.json")
     assert Diagram.load(tmp_path / "saved.json").gibbs("B2", 650, fraction=0.53).verdict == "ok"
-    (phase,) = analyse(tmp_path / "phases.toml")._fitted.free_energies
+    (phase,) = analyse(tmp_path / "phases.toml").fitted.free_energies
     assert continue_phase(phase, (0.0, 0.7)).fractions == (0.25, 0.7)
 
 
@@ -186,7 +186,7 @@ def test_a_pure_element_is_doubted_if_its_solubility_matters(
         [*eutectic.reason_kinds] == [*diagram.tie_lines(800)[0].fractions[0].reason_kinds] == kinds
     )
     assert {x.verdict for x in (*melting, *diagram.tie_lines(1100)[1].fractions)} == {"ok"}
-    copper, silver = diagram._fitted.free_energies[:2]
+    copper, silver = diagram.fitted.free_energies[:2]
     slope_eV = silver(make_states(800, 0, 1)) - copper(make_states(800, 0, 0))
     exact = expit(1 - solute_eV / (K * 800))  # with a margin of two errors
     assert copper.solutes[0].dissolve(800, slope_eV)[0] == pytest.approx(exact, rel=0.3)
@@ -303,7 +303,7 @@ def test_free_energy_of_ordered_layers(tmp_path):
             and diagram.gibbs("B2", 240, fraction=0.45).verdict == "ok"
         )
     assert 0.4 < rms(scores) < 1.6
-    cells = SmallCells(diagram._fitted, small_starts(diagram._fitted.system, 64), tmp_path, print)
+    cells = SmallCells(diagram.fitted, small_starts(diagram.fitted.system, 64), tmp_path, print)
     with contextlib.chdir(tmp_path / "1"):
         frames = cells.sample(Place("B2", State(240, 0.0, 34 / 64)), 0.0).frames.structures
         assert {x.get_chemical_formula() for x in frames} == {"Ag34Cu30"}

@@ -203,7 +203,7 @@ def test_a_salt_without_a_crystal_begins_with_unlike_neighbours():
 
 
 def anchor_in(diagram):
-    (anchor,) = diagram._fitted.all_runs[0].anchors.values()
+    (anchor,) = diagram.fitted.all_runs[0].anchors.values()
     return anchor
 
 
@@ -250,7 +250,7 @@ def assert_same_by_direct_route(diagram, argon):
 
 
 def test_more_cycles_do_not_average_a_slow_structure_away(argon):
-    runs = argon._fitted.all_runs[0]
+    runs = argon.fitted.all_runs[0]
     (state,) = runs.states
     loss_eV = np.array([-0.06, 0.06]) * K * 40
     cycles = [{**x, "works_eV": x["works_eV"] + loss_eV} for x in runs.store.read_cycles(state)]
@@ -281,7 +281,7 @@ def test_a_machine_without_a_compiler_gets_the_same_result(tmp_path, monkeypatch
 
 
 def test_a_removed_pair_potential_is_fitted_again(tmp_path, argon):
-    folder = shutil.copytree(Path(argon._fitted.run_file).parent, tmp_path / "copy")
+    folder = shutil.copytree(Path(argon.fitted.run_file).parent, tmp_path / "copy")
     shutil.rmtree(folder / "phases/fcc/pairs-40K-0GPa")
     run(path := str(folder / "phases.toml"), MPI.COMM_WORLD)
     assert anchor_in(analyse(path)) == anchor_in(argon)
@@ -290,7 +290,7 @@ def test_a_removed_pair_potential_is_fitted_again(tmp_path, argon):
 def test_a_covalent_melt_keeps_the_direct_route(tmp_path):
     script = "pair_style sw\npair_coeff * * Si.sw Si"
     diagram = diagram_of(tmp_path, script, "temperatures_K = 2200", 'x = { melt = "Si" }', SMALL)
-    (block,) = diagram._fitted.all_runs[0].store.all_blocks(PAIR_TRIAL)
+    (block,) = diagram.fitted.all_runs[0].store.all_blocks(PAIR_TRIAL)
     assert not anchor_in(diagram).step_ratio and block["steps"] <= trial.TRIAL_STEPS
 
 
@@ -308,7 +308,7 @@ def test_a_steep_core_gets_shorter_steps_on_the_direct_route(tmp_path, monkeypat
     monkeypatch.setattr(Store, "needs_pair_trial", lambda *_: False)
     diagram = diagram_of(tmp_path, "pair_style table linear 3000\npair_coeff * * steep A", *given)
     gap = diagram.free_energy("x", 120) - plain
-    assert max(x["substeps"] for x in diagram._fitted.all_runs[0].store.all_blocks("anchor")) > 1
+    assert max(x["substeps"] for x in diagram.fitted.all_runs[0].store.all_blocks("anchor")) > 1
     assert abs(gap.mean) < 3 * gap.sampling_error < 0.15 * K * 120
 
 
@@ -318,9 +318,9 @@ def test_a_carried_free_energy_is_stored_as_in_former_folders(tmp_path, phase):
     kelvin = 40 if phase == FCC else 120
     state = f"temperatures_K = {kelvin}\nvolume_A3 = {40 if phase == FCC else 48}"
     diagram = diagram_of(tmp_path, ARGON, state, phase, "[run]\natoms = 200")
-    runs = diagram._fitted
+    runs = diagram.fitted
     assert carry_free_energies(runs, runs, lambda x: np.zeros(len(x))) == 1
-    (phase_runs,) = analyse(str(tmp_path / "phases.toml"))._fitted.all_runs
+    (phase_runs,) = analyse(str(tmp_path / "phases.toml")).fitted.all_runs
     ((state, (value_eV, _)),) = phase_runs.carried.items()
     assert value_eV == pytest.approx(anchor_in(diagram).value_eV, abs=1e-12)
     (block,) = phase_runs.store.all_blocks("carried")
@@ -340,9 +340,9 @@ def test_a_similar_potential_inherits_a_free_energy(tmp_path, argon):
         return (energies_eV - energies_eV[-1]).sum()
 
     for n_new in (1, 0):
-        runs = analyse(str(tmp_path / "phases.toml"))._fitted
+        runs = analyse(str(tmp_path / "phases.toml")).fitted
         gaps = lambda structures: np.array([*map(compute_gap_eV, structures)])  # noqa: E731
-        assert carry_free_energies(argon._fitted, runs, gaps) == n_new
+        assert carry_free_energies(argon.fitted, runs, gaps) == n_new
     ((value_eV, variance_eV2),) = runs.all_runs[0].carried.values()
     own = anchor_in(diagram)
     assert (

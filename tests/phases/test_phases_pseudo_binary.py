@@ -86,7 +86,7 @@ def test_the_minimum_and_the_lens_of_regular_salts(tmp_path, monkeypatch):
     path = write(tmp_path, SALT + MELT + "[run]\natoms = 1000")
     assert run(path, Alone()) == 0
     diagram = analyse(path)
-    assert (diagram._fitted.formula, diagram._fitted.domain.components) == (
+    assert (diagram.fitted.formula, diagram.fitted.domain.components) == (
         "NaCl–KCl",
         ("NaCl", "KCl"),
     )
@@ -144,7 +144,7 @@ def test_one_salt_under_two_names_mixes_ideally_as_crystal_and_melt(tmp_path):
     more = '[goal]\nmost_steps = 1000\n[run]\natoms = 64\nstates = "all"'
     path = write(tmp_path, SALT + MELT + more, "temperatures_K = [1020, 1100]")
     assert run(path, MPI.COMM_WORLD) == 0
-    fitted, x, scores = analyse(path)._fitted, np.array([0.1, 0.5, 0.8]), []
+    fitted, x, scores = analyse(path).fitted, np.array([0.1, 0.5, 0.8]), []
     for phase in fitted.free_energies:
         here, first, second = (
             LinearCombination.at(phase, make_states(1060, 0, y + 0 * x)) for y in (x, 0, 1)

@@ -84,7 +84,7 @@ def drawn(monkeypatch):
 
 def added_eV(diagram, kelvins):
     """The term of the nuclei in the first phase, and its error without the time step's."""
-    term, states = diagram._fitted.fits[0].nuclei.terms[NUCLEI], make_states(kelvins, 0, 0)
+    term, states = diagram.fitted.fits[0].nuclei.terms[NUCLEI], make_states(kelvins, 0, 0)
     return term(states), term.variance(Stencil.at(states)) ** 0.5
 
 
@@ -121,7 +121,7 @@ def test_nodes_and_beads_leave_less_than_is_allowed_for(drawn, monkeypatch, tmp_
 def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = {kelvin}{FIRST}")
     whole_eV, first_eV = exact_eV("fcc", kelvin)
-    estimate_eV = diagram._fitted.fits[0].nuclei.oscillators.estimate_higher_orders_eV(
+    estimate_eV = diagram.fitted.fits[0].nuclei.oscillators.estimate_higher_orders_eV(
         make_states(kelvin, 0, 0)
     )
     assert estimate_eV == pytest.approx(whole_eV - first_eV, rel=0.12)
@@ -136,19 +136,19 @@ def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
 def test_one_folder_serves_all_three_kinds_of_nuclei(drawn, tmp_path, capsys):
     state, more = "temperatures_K = [80, 110]", "[goal]\nerror_K = 0.3"
     classical = diagram_of(tmp_path, TWO, state, more)
-    told = re.search(r"would move fcc → melt by (\S+) K", "\n".join(lines(classical._fitted)))
+    told = re.search(r"would move fcc → melt by (\S+) K", "\n".join(lines(classical.fitted)))
     assert float(told[1]) == pytest.approx(melting_K(1) - 100, rel=0.15)
     kept = {x: x.read_bytes() for x in tmp_path.glob("phases/*/*/*.npz")}
     for nuclei, order in ((FIRST, 1), (PATHS, 0)):
         path = write(tmp_path, TWO, state + nuclei, more)
         if nuclei == PATHS:
-            assert "Some path integrals have not run" in status(analyse(path)._fitted)[-1]
+            assert "Some path integrals have not run" in status(analyse(path).fitted)[-1]
             assert analyse(path).transitions[0].verdict == "invalid"
         assert run(path, Alone()) == 0
         (found,) = (diagram := analyse(path)).transitions
         assert abs(found.mean - melting_K(order)) < 3 * found.sampling_error < 0.9
         assert ("quantum_orders" in found.reason_kinds) == (nuclei == FIRST)
-        assert not shortfalls(diagram._fitted)
+        assert not shortfalls(diagram.fitted)
     assert all(x.read_bytes() == content for x, content in kept.items())
     assert main(["phases", path, "--analyse", "--json", "--plot", str(tmp_path / "a.png")]) == 0
     numbers = json.loads(capsys.readouterr().out)["nuclei"]
@@ -161,7 +161,7 @@ def test_small_shift_of_a_transition_is_not_told(drawn, monkeypatch, tmp_path):
     monkeypatch.setitem(SOFTER, "melt", 1.0)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [80, 110]", "[goal]\nerror_K = 2")
     assert diagram.transitions
-    assert "quantum" not in "".join(lines(diagram._fitted))
+    assert "quantum" not in "".join(lines(diagram.fitted))
 
 
 def test_members_have_the_gaps_of_the_ring_polymers(drawn, monkeypatch, tmp_path):
@@ -170,7 +170,7 @@ def test_members_have_the_gaps_of_the_ring_polymers(drawn, monkeypatch, tmp_path
         diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = [100, 125]{nuclei}")
         found = diagram.free_energy("fcc", 110)
         assert found.members - found.mean == pytest.approx(factor * OFFSETS_EV, abs=1e-5)
-        assert ("the model error is the classical" in "".join(lines(diagram._fitted))) == (
+        assert ("the model error is the classical" in "".join(lines(diagram.fitted))) == (
             nuclei == FIRST
         )
 
@@ -186,12 +186,12 @@ def test_phase_that_quantum_nuclei_melt_is_told(drawn, monkeypatch, tmp_path, me
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = [100, 125]{PATHS}")
     verdicts = [diagram.free_energy("fcc", kelvin).verdict for kelvin in (100, 125)]
     assert verdicts == (["ok", "doubtful"] if melts_K else ["invalid", "invalid"])
-    assert ("has no path integrals" in "".join(shortfalls(diagram._fitted))) == (not melts_K)
+    assert ("has no path integrals" in "".join(shortfalls(diagram.fitted))) == (not melts_K)
 
 
 def test_state_that_needs_too_many_beads_is_told(drawn, tmp_path):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = 2{PATHS}")
-    assert "and 256 are the most" in shortfalls(diagram._fitted)[0]
+    assert "and 256 are the most" in shortfalls(diagram.fitted)[0]
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_bad_nuclei_start_no_run(tmp_path, state, potential, named):
 
 def score(diagram, masses_Da, order=0):
     """The error of the addition at 40 K, over the one that is stated."""
-    (found,) = nuclei_numbers(diagram._fitted)["phases"]["fcc"]
+    (found,) = nuclei_numbers(diagram.fitted)["phases"]["fcc"]
     assert found["sampling_error_eV"] < 0.015 * found["added_eV"]
     return (found["added_eV"] - quantum_part_eV(masses_Da, 40)[order]) / found["sampling_error_eV"]
 
@@ -268,7 +268,7 @@ def test_compound_of_two_masses_with_free_edges_on_two_ranks_after_a_stop(tmp_pa
     assert child.returncode == 3
     assert hangs.run(command, timeout=900, check=False).returncode == 0
     diagram = analyse(path)
-    assert diagram._fitted.system.phases[0].freedom == "edges"
+    assert diagram.fitted.system.phases[0].freedom == "edges"
     assert abs(score(diagram, [2000, 2000, 200, 200] * 8)) < 3
 
 
@@ -289,6 +289,6 @@ def test_ring_polymers_in_a_skew_cell_and_at_a_fixed_volume(tmp_path, freedom):
         path = write_for_lammps(folder, SCRIPT + "mass 1 600", state, phases, more)
         assert run(path, MPI.COMM_WORLD) == 0
         diagram = analyse(path)
-        assert diagram._fitted.system.phases[0].freedom == freedom
+        assert diagram.fitted.system.phases[0].freedom == freedom
         scores.append(score(diagram, 600))
     assert abs(sum(scores)) / 2 < 3 and rms(scores) < 2

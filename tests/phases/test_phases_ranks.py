@@ -54,7 +54,7 @@ def test_many_groups_wait_less(monkeypatch, tmp_path):
 @pytest.mark.slow
 def test_errors_hold_with_short_legs_and_branches(monkeypatch, tmp_path):
     found = [melting(monkeypatch, tmp_path / str(seed), 64, seed)[0] for seed in range(16)]
-    of_runs = [np.sqrt(x.sampling_error**2 - x._balance.fixed_variance[0]) for x in found]
+    of_runs = [np.sqrt(x.sampling_error**2 - x.balance.fixed_variance[0]) for x in found]
     assert (
         0.6 < rms([(x.mean - 1250) / error for x, error in zip(found, of_runs, strict=True)]) < 1.4
     )

@@ -43,10 +43,10 @@ def test_a_restraint_leaves_the_slope_and_the_vibrations_exact(context, monkeypa
     orders = []
 
     def record(self, enforce=restraint.OrderRestraint.enforce):
-        before = self._box.look()[0]
+        before = self.box.look()[0]
         enforce(self)
         orders.append(
-            [watch.measure_strongest_order(x.types) for x in (before, self._box.look()[0])]
+            [watch.measure_strongest_order(x.types) for x in (before, self.box.look()[0])]
         )
 
     monkeypatch.setattr(restraint.OrderRestraint, "enforce", record)

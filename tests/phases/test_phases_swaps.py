@@ -88,11 +88,11 @@ def slope_scores(path, kelvin, fractions, exact_eV, monkeypatch):
 
 def mixing(diagram, kelvins, x):
     """G of a solution above the line between its pure ends, as values and errors."""
-    (phase,), states = diagram._fitted.free_energies, make_states(kelvins, 0.0, x).reshape(-1, 3)
+    (phase,), states = diagram.fitted.free_energies, make_states(kelvins, 0.0, x).reshape(-1, 3)
     x = states[:, 2]
     ends = (Stencil.at(make_states(states[:, 0], 0.0, end)) for end in (0, 1))
     stencil = Stencil.at(states).plus(next(ends).times(x - 1)).plus(next(ends).times(-x))
-    return LinearCombination([(phase, stencil)]).make_result(diagram._fitted.origin)
+    return LinearCombination([(phase, stencil)]).make_result(diagram.fitted.origin)
 
 
 @pytest.mark.slow

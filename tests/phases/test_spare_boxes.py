@@ -22,11 +22,11 @@ def opened(monkeypatch):
     """A list that gets an item for each new instance of LAMMPS."""
     instances = []
 
-    def open_and_count(replica, inner=Replica._open):
+    def open_and_count(replica, inner=Replica.open):
         instances.append(replica.label)
         inner(replica)
 
-    monkeypatch.setattr(Replica, "_open", open_and_count)
+    monkeypatch.setattr(Replica, "open", open_and_count)
     return instances
 
 

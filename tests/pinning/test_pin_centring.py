@@ -27,7 +27,7 @@ def add_members(job, scale):
     if job.kind == "liquid":
         mean_eV = job.n_atoms * MODEL.u(job.temperature_K, False)
         gaps_eV = scale * FRACTIONS * (energies_eV - mean_eV)
-    return replace(job, members_eV=energies_eV + gaps_eV, _needs_centring=True)
+    return replace(job, members_eV=energies_eV + gaps_eV, needs_centring=True)
 
 
 def measure_melting(seed, scale=1.0):

@@ -128,7 +128,7 @@ def test_lammps_tells_i_pi_that_a_run_extrapolates(
     one.begin(bulk("Nb", a=lattice_A, cubic=True).repeat(3), KELVIN, 1, state)
     one.open(Stage("one", 100, KELVIN, "fixed", recorded=True), state, 2, True)
     one.advance(LOOKS * EVERY)
-    assert bool(one._departures()) == is_outside
+    assert bool(one.departures()) == is_outside
 
 
 def test_real_units(tmp_path, engine):
@@ -201,9 +201,9 @@ def test_half_is_held(name, thermostat, tmp_path, engine):
 
 
 def _positions(one):
-    if hasattr(one, "_atoms"):
-        return one._atoms.positions
-    found = one._replica.configuration()
+    if hasattr(one, "atoms"):
+        return one.atoms.positions
+    found = one.replica.configuration()
     return found.rows[:, 2:5]
 
 

@@ -48,26 +48,26 @@ def test_noise_goes_from_block_to_block(opened):
     stage = Stage("one", 100, KELVIN, "fixed")
     engine, folder = opened(stage)
     engine.advance(20)
-    before = engine._replica.configuration().rows
+    before = engine.replica.configuration().rows
     engine.save(folder / "state-000001.restart")
     engine.open(stage, folder / "state-000001.restart", 3, False)
-    after = engine._replica.configuration().rows
+    after = engine.replica.configuration().rows
     np.testing.assert_array_equal(after[:, F], before[:, F])
     np.testing.assert_array_equal(after[:, V], before[:, V])
     # a stage that begins has its own
     engine.open(stage, folder / "state-000001.restart", 3, True)
-    assert np.abs(engine._replica.configuration().rows[:, F] - before[:, F]).max() > 1e-3
+    assert np.abs(engine.replica.configuration().rows[:, F] - before[:, F]).max() > 1e-3
 
 
 @pytest.mark.parametrize("box", ["iso", "aniso"])
 def test_density_in_a_box_that_moves(box, opened):
     """The recorded Q is that of the current box, not of the box at the start of the block."""
     engine, _ = opened(Stage("one", 1000, KELVIN, box))
-    start = engine._replica.lengths
+    start = engine.replica.lengths
     engine.advance(300)
-    lengths = engine._replica.lengths
+    lengths = engine.replica.lengths
     assert np.abs(lengths / start - 1).max() > 1e-3
-    x = engine._replica.configuration().rows[:, X]
+    x = engine.replica.configuration().rows[:, X]
     expected = abs(np.exp(2j * np.pi * 6 * x[:, 0] / lengths[0]).sum()) / np.sqrt(len(x))
     q = engine.row()[ROW.index("q")]
     assert q == pytest.approx(expected, rel=1e-12)
@@ -83,6 +83,6 @@ def test_a_folder_with_spaces(opened):
     engine.save(folder / "state-000001.restart")
     engine.open(stage, folder / "state-000001.restart", 3, False)
     np.testing.assert_allclose(engine.row(), first, rtol=1e-7)
-    assert engine._replica._lmp.extract_setting("newton_pair") == 1
+    assert engine.replica.lmp.extract_setting("newton_pair") == 1
     text = (folder / "in.potential").read_text()
     assert "\nnewton" not in text and "pair_style" in text

@@ -67,7 +67,7 @@ def assert_is_left_out(folder):
     events = (folder / "phases/events.log").read_text()
     assert "fcc is unstable at 46.9 K: its run fails (LAMMPS has crashed twice)" in events
     assert not [*folder.glob("phases/*/*/crash-*")]
-    (runs,) = analyse(str(folder / "phases.toml"))._fitted.all_runs
+    (runs,) = analyse(str(folder / "phases.toml")).fitted.all_runs
     assert runs.anchors and 46.9 not in [x.temperature_K for x in runs.states]
 
 
@@ -128,7 +128,7 @@ def test_a_kill_is_no_crash(tmp_path):
         done = run_crashing(tmp_path, [*QUORUM, "phases", "phases.toml"], "at 46.9 K", number)
         assert done.returncode == -number
     assert run(path, MPI.COMM_WORLD) == 0
-    (runs,) = analyse(path)._fitted.all_runs
+    (runs,) = analyse(path).fitted.all_runs
     assert 46.9 in [x.temperature_K for x in runs.states]
 
 

@@ -226,7 +226,7 @@ def test_stored_biases_of_other_versions():
     names = "fix a (plumed)", "fix a (quorum/bias)", "fix a (spring)", "PLUMED (a)"
     stored = encode_biases([Bias(name, "f_a", True) for name in names])
     old = decode_biases({"biases": stored["biases"]}, "old.h5")
-    assert [x._source for x in old] == [
+    assert [x.source for x in old] == [
         Source.FIX_PLUMED,
         Source.FIX_QUORUM,
         Source.FIX,

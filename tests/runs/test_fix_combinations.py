@@ -118,9 +118,9 @@ def read(folder, commands, table=None):
 @pytest.mark.parametrize(("name", "commands", "cure"), CASES)
 def test_only_the_unsound_variant_is_named(tmp_path, name, commands, cure):
     run = read(tmp_path, commands)
-    assert [x.name for x in run._sampling.unsupported] == [name]
+    assert [x.name for x in run.sampling.unsupported] == [name]
     assert "unsupported" in run.reweight("PotEng").reason_kinds
-    assert not read(tmp_path, commands.replace(*cure))._sampling.unsupported
+    assert not read(tmp_path, commands.replace(*cure)).sampling.unsupported
 
 
 @pytest.mark.parametrize(
@@ -161,7 +161,7 @@ def test_the_barostat_needs_the_temperature_of_the_atoms(tmp_path, options, is_w
 
 def test_gld_shares_its_kicks_as_langevin_does(tmp_path):
     run = read(tmp_path, "fix md all gld 300 300 1 5 pprony 1 1 zero yes")
-    assert Trait.SHARED_KICKS in run._traits
+    assert Trait.SHARED_KICKS in run.traits
 
 
 def test_a_mean_over_steps_cannot_be_reweighted(tmp_path):

@@ -42,7 +42,7 @@ def test_canonical_momenta_give_no_doubt(tmp_path, n_moving):
     (run,) = load_runs(path, temperature_K=KELVIN)
     result = run.reweight("heat_capacity")
     assert result.verdict == "ok" and abs(result.mean - 12) < 3 * result.sampling_error
-    assert run._momenta.capacity_kB == pytest.approx(1.5 * n_moving / N_ATOMS, rel=0.04)
+    assert run.momenta.capacity_kB == pytest.approx(1.5 * n_moving / N_ATOMS, rel=0.04)
 
 
 def test_a_centre_of_mass_at_rest_gives_no_doubt(tmp_path):
@@ -88,7 +88,7 @@ def test_a_changing_composition_has_a_chemical_potential(tmp_path, monkeypatch, 
     (run,) = load_runs(path, temperature_K=KELVIN, discard=5)
     result = run.reweight("energy")
     assert result.verdict == "ok" and abs(result.mean - 0.72) < 3 * result.sampling_error
-    assert run._relaxation.rarest == (pytest.approx(0.3 * N_FRAMES, rel=0.06), "Cu")
+    assert run.relaxation.rarest == (pytest.approx(0.3 * N_FRAMES, rel=0.06), "Cu")
     with pytest.raises(QuorumError, match="composition"):
         run.reweight("heat_capacity")
     with pytest.raises(QuorumError, match="composition"):

@@ -184,7 +184,7 @@ def test_columns_that_hold_the_potential_energy(tmp_path):
     np.testing.assert_allclose(enthalpy, 0, atol=1e-6)
     complete = [name for name in known if "model error lacks" not in run.observable(name).note]
     assert complete == ["c_kinetic", "v_t2"]
-    assert [name for name in known if run.observable(name)._doubts] == ["v_square", "v_p"]
+    assert [name for name in known if run.observable(name).doubts] == ["v_square", "v_p"]
     assert run.observable("vol").note == ""
     assert "is computed from forces" in run.observable("press").note
 

@@ -59,7 +59,7 @@ TWO = "variable a equal lx\nvariable p equal pxx\nfix x all ave/time 1 1 1 v_a v
 )
 def test_what_is_computed_from_forces_is_doubtful_and_cannot_be_tuned(tmp_path, lines, name):
     run = load(tmp_path, lines, {name: NOISE})
-    assert [reason.kind for reason in run.observable(name)._doubts] == ["no_reweighting"]
+    assert [reason.kind for reason in run.observable(name).doubts] == ["no_reweighting"]
     assert run.reweight(name).verdict != "ok" and name in run.names()
     with pytest.raises(QuorumError, match="computed from forces"):
         average_under_driving(run, run.observable(name))
@@ -79,13 +79,13 @@ def test_what_is_computed_from_forces_is_doubtful_and_cannot_be_tuned(tmp_path, 
 )
 def test_functions_of_positions_inherit_no_doubt(tmp_path, lines, name):
     run = load(tmp_path, lines, {name: NOISE})
-    assert not run.observable(name)._doubts and name in run.names()
+    assert not run.observable(name).doubts and name in run.names()
 
 
 def test_an_energy_per_atom_is_that_of_each_member(tmp_path):
     run = load(tmp_path, "variable e equal pe/atoms", {"v_e": RUN["potential"] / 216})
     np.testing.assert_allclose(run.observable("v_e").values, RUN["energies"] / 216)
-    assert not run.observable("v_e")._doubts
+    assert not run.observable("v_e").doubts
 
 
 def test_a_temperature_in_a_variable_is_not_carried_to_another(tmp_path):
@@ -246,7 +246,7 @@ def test_stated_members_stay_linear_in_a_rounded_log(tmp_path, norm):
     stated = load_rounded(tmp_path, exact_eV, f"  {STATEMENT}{lines}", **options)
     assert are_linear(stated.energies_eV) and not are_linear(plain.energies_eV)
     assert np.std(stated.energies_eV - exact_eV) < np.std(plain.energies_eV - exact_eV)
-    assert stated._committee_run()._is_linear
+    assert stated.committee_run().is_linear
 
 
 def test_members_of_several_fits_are_not_changed(tmp_path):

@@ -100,7 +100,7 @@ def test_every_isotope_that_i_pi_names(mode):
     assert atoms.get_masses() == expected_Da and {"Cl", "Br"} < atoms.symbols.species()
     Atoms(atoms.numbers, atoms.positions).write("elements.extxyz")
     ipi_input("in.xml", f"<initialize nbeads='1'><file mode='{mode}'>a.{mode}</file></initialize>")
-    trajectory = Trajectory("elements.extxyz", every=1)._with_masses(masses_of_input("in.xml", ""))
+    trajectory = Trajectory("elements.extxyz", every=1).with_masses(masses_of_input("in.xml", ""))
     assert trajectory.read().masses_Da[0] == expected_Da
 
 
@@ -115,7 +115,7 @@ def test_stated_masses_overrule_names_of_isotopes(mode):
     write_with_ipi(f"a.{mode}", ["O18", "H", "H"])
     start = f"<file mode='{mode}'>a.{mode}</file><masses mode='manual' units='dalton'>{MIXED}"
     ipi_input("in.xml", f"<initialize nbeads='1'>{start}</masses></initialize>")
-    trajectory = Trajectory(f"a.{mode}")._with_masses(masses_of_input("in.xml", ""))
+    trajectory = Trajectory(f"a.{mode}").with_masses(masses_of_input("in.xml", ""))
     assert trajectory.read().masses_Da[0] == pytest.approx(MIXED)
 
 

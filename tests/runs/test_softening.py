@@ -158,8 +158,8 @@ def test_a_crystal_of_unknown_vibrations_is_not_taken_to_be_cold(tmp_path):
     """A few frames show a crystal by its Bragg peaks alone."""
     log = write_log(tmp_path, pair(0.0, 0.29, 0.0), softness=0.0, heats_kB=(0.0, 1.56))
     (run,) = load_runs(log, discard=0)
-    relaxation = replace(run._relaxation, motions=(Motion("Cu", "vibrates", 0.0),))
-    assert find_named_members(replace(run, _relaxation=relaxation).reweight("pe")) == [[1]]
+    relaxation = replace(run.relaxation, motions=(Motion("Cu", "vibrates", 0.0),))
+    assert find_named_members(replace(run, relaxation=relaxation).reweight("pe")) == [[1]]
 
 
 @pytest.mark.parametrize(("motion", "named"), [("vibrates", [[1]]), ("", [])])
@@ -183,7 +183,7 @@ def test_a_bound_does_not_cover_melting(tmp_path):
 
 
 def test_a_linear_response_is_not_doubted(tmp_path, monkeypatch):
-    monkeypatch.setattr(CommitteeRun, "_is_linear", True)
+    monkeypatch.setattr(CommitteeRun, "is_linear", True)
     assert average_volume(tmp_path, pair(0.06, -0.04, 0.23)).verdict == "ok"
 
 
@@ -241,8 +241,8 @@ def test_far_and_soft_members_are_named_at_once(tmp_path):
     assert find_named_members(found) == [[0, 1]]
     assert "member 0 is too far" in found.reasons[0] and "under member 1," in found.reasons[0]
     (run,) = load_runs(str(tmp_path / "log.lammps"), discard=0)
-    assert find_named_members(replace(run, _own_runs=(0,)).reweight("Volume")) == [[1]]
-    assert not find_named_members(replace(run, _own_runs=(0, 1)).reweight("Volume"))
+    assert find_named_members(replace(run, own_runs=(0,)).reweight("Volume")) == [[1]]
+    assert not find_named_members(replace(run, own_runs=(0, 1)).reweight("Volume"))
 
 
 RIPPLE_EV = [

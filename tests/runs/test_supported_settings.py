@@ -60,7 +60,7 @@ def test_no_shipped_input_of_ipi_is_unsupported():
     paths = [*ROOT.glob("inputs/**/*.xml"), *ROOT.glob("examples/[0-9]*/*.xml")]
     assert len(paths) > 5
     for path in paths:
-        assert not [x for own in read_ipi_input(path).systems for x in own._sampling.unsupported]
+        assert not [x for own in read_ipi_input(path).systems for x in own.sampling.unsupported]
 
 
 def write_log(folder, fix):
@@ -169,11 +169,11 @@ def test_swaps_of_plain_ipi_ignore_a_bias(tmp_path):
         path, "<motion mode='dynamics'>", f"<motion mode='multi'>{SWAPS}<motion mode='dynamics'>"
     )
     ipi_like.damage(path, "</dynamics></motion>", "</dynamics></motion></motion>")
-    assert not load_runs(path)[0]._sampling.unsupported
+    assert not load_runs(path)[0].sampling.unsupported
     ipi_like.damage(path, SYSTEM, SYSTEM + BIAS)
-    assert [x.name for x in load_runs(path)[0]._sampling.unsupported] == ["atomswap"]
+    assert [x.name for x in load_runs(path)[0].sampling.unsupported] == ["atomswap"]
     (tmp_path / "simulation.swaps").write_text("# step trials\n0 0\n")  # of `quorum i-pi`
-    assert not load_runs(path)[0]._sampling.unsupported
+    assert not load_runs(path)[0].sampling.unsupported
 
 
 @pytest.mark.parametrize(
@@ -184,7 +184,7 @@ def test_alchemy_of_ipi_is_for_isotopes(tmp_path, names, is_named):
     path = tmp_path / "input.xml"
     path.write_text(re.sub("<motion.*</motion>", motion, ipi_like.INPUT, flags=re.S))
     (system,) = read_ipi_input(path).systems
-    assert [x.name for x in system._sampling.unsupported] == ["alchemy"] * is_named
+    assert [x.name for x in system.sampling.unsupported] == ["alchemy"] * is_named
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_swaps_on_a_fixed_lattice_have_no_temperature_to_check(tmp_path):
     log = like.write(tmp_path, like.one(RUN, STEPS, table=table), script=script, thermostat=fix)
     (run,) = load_runs(log)
     assert run.reweight("PotEng").verdict == "ok"
-    assert run._momenta.capacity_kB == 0
+    assert run.momenta.capacity_kB == 0
 
 
 def test_columns_that_lammps_has_named(tmp_path):

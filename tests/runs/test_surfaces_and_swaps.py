@@ -80,7 +80,7 @@ def test_the_stated_overheating_is_that_of_the_moving_atoms(run, fixes, percent)
     assert logged.table.column("c_own").values.mean() == pytest.approx(400 + 4 * percent, rel=0.07)
     write_records("run.h5", [logged])
     for each in (logged, *read_records("run.h5", discard=0)):
-        assert each._moving_part == pytest.approx(2 / 3)
+        assert each.moving_part == pytest.approx(2 / 3)
         doubts = [x for x in full_sentences(each, each.doubts) if x.kind == "wrong_ensemble"]
         expected = [("invalid", True)] if percent else []
         assert [(x.level, f" {percent} % too hot" in x) for x in doubts] == expected
@@ -102,7 +102,7 @@ def test_replica_exchange_refuses_such_a_thermostat_until_it_is_corrected(tmp_pa
     (tmp_path / "in.run").write_text(script + advice)
     remd_tools.remd(tmp_path)
     for state in read_records(tmp_path / "remd/records.h5", discard=0):
-        assert not state.doubts and state._moving_part == pytest.approx(2 / 3)
+        assert not state.doubts and state.moving_part == pytest.approx(2 / 3)
 
 
 @pytest.mark.parametrize("boundary", ["p p p", "p p f"])
@@ -151,8 +151,8 @@ def swap_in_turn(*pairs):
 def test_pairs_that_swap_in_turn_give_the_random_alloy(run):
     """All types interact alike, so that every swap is accepted, and α = −1/(N − 1)."""
     joined = run(swap_in_turn(*["1 2", "2 3", "1 3"] * 12), discard=0)
-    assert joined.steps[0] == 400 and len(joined._swapping) == 3
-    assert joined._relaxation.rarest.per_atom == pytest.approx(24 * 200 * 3 / 32, rel=0.01)
+    assert joined.steps[0] == 400 and len(joined.swapping) == 3
+    assert joined.relaxation.rarest.per_atom == pytest.approx(24 * 200 * 3 / 32, rel=0.01)
     alpha = average("log.lammps", ORDER.format("fcc"), trajectories="run.dump")
     scores = (alpha.mean + 1 / 31) / alpha.sampling_error
     assert 0.3 < np.sqrt(np.mean(scores**2)) < 1.8

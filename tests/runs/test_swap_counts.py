@@ -52,11 +52,11 @@ def test_the_rarest_element_decides(tmp_path, commands, totals, atoms, rarest):
     runs = load_runs(counted(tmp_path, commands, totals, atoms), discard=0)
     write_records(tmp_path / "r.h5", runs)
     for (run,) in (runs, read_records(tmp_path / "r.h5", discard=0)):
-        assert run._relaxation.rarest == pytest.approx(rarest)
+        assert run.relaxation.rarest == pytest.approx(rarest)
         assert kinds(run) == ([] if rarest[0] >= 1 else ["few_swaps"])
         assert run.names() == ["PotEng"]
     (half,) = read_records(tmp_path / "r.h5", discard=0.5)
-    assert half._relaxation.rarest.per_atom == pytest.approx(rarest[0] / 2, rel=0.15)
+    assert half.relaxation.rarest.per_atom == pytest.approx(rarest[0] / 2, rel=0.15)
 
 
 @pytest.mark.parametrize(("third", "expected"), [(0.0, []), (0.1, ["few_swaps"])])
@@ -187,7 +187,7 @@ def test_a_default_exchange_shows_that_ni3al_is_frozen(tmp_path, second, is_froz
     remd(write_run(tmp_path, D022, script, **tables), 1)
     run, _ = read_records(tmp_path / "remd" / NAME, discard=0)
     expected = (0.0, "Al") if is_frozen else (19 * 4 / 24, "Ni")
-    assert run._relaxation.rarest == pytest.approx(expected)
+    assert run.relaxation.rarest == pytest.approx(expected)
     assert ("chemical order" in status(tmp_path / "remd", 20)) == is_frozen
 
 
@@ -204,12 +204,12 @@ def test_the_tables_of_i_pi_count_the_swaps(tmp_path, alloy_file, kelvins):
     (path,) = tmp_path.glob("*.xml")
     runs = load_runs(path, every_state=True, discard=0)
     tables = [tmp_path / f"T{T}_simulation.swaps" for T in kelvins]
-    replicas = np.array([run._replicas for run in runs])
+    replicas = np.array([run.replicas for run in runs])
     accepted = np.diff([np.loadtxt(table)[:, 2] for table in tables])
     typical = np.bincount(replicas[0]).argmax()
     assert len(set(replicas[0])) == len(kelvins) and accepted.any()
     expected = accepted[replicas[:, :-1] == typical].sum() / 5
-    assert runs[0]._relaxation.rarest == pytest.approx((expected, "Cu"))
+    assert runs[0].relaxation.rarest == pytest.approx((expected, "Cu"))
     for table in tables:  # as after a run of plain i-PI
         table.unlink()
     result = average(load_runs(path, every_state=True), "potential")

@@ -158,7 +158,7 @@ def opened(kind):
         return open_unfinished()
     found = results_of(COMMANDS[kind][0])
     if Path("diagram.json").exists():
-        numbers = collect_numbers(Diagram.load("diagram.json")._equilibria)
+        numbers = collect_numbers(Diagram.load("diagram.json").equilibria)
         found |= dict(results_in(as_json(numbers), "diagram.json: "))
     if kind == "transport_scaled":  # noise hides the model error, but the members show the scales
         report = json.loads(Path("out.json").read_text())
@@ -362,10 +362,10 @@ def test_stored_runs_get_the_constant_of_the_fluid_and_the_phonons(name, tmp_pat
     monkeypatch.chdir(
         unpacked(Path(__file__).parent / release / f"workflows/{kind}.tar.xz", tmp_path)
     )
-    all_runs = analyse("phases.toml")._fitted.all_runs
+    all_runs = analyse("phases.toml").fitted.all_runs
     errors_kT = [x.estimate_size_error_kT() for x in all_runs]
     analyse_as_0_5_0(monkeypatch)
-    former = analyse("phases.toml")._fitted.all_runs
+    former = analyse("phases.toml").fitted.all_runs
     assert {x.phase.is_melt for x in all_runs} == {False, True}
     for now, before, error_kT in zip(all_runs, former, errors_kT, strict=True):
         shifts_kT = np.array([
@@ -468,7 +468,7 @@ def check_saved_diagram():
     diagram = Diagram.load("out.json")
     of_model = diagram.without("dft") if "dft" in diagram.corrections else diagram
     written = dict(results_in(json.loads(Path("out.json").read_text())))
-    loaded = dict(results_in(as_json(collect_numbers(of_model._equilibria))))
+    loaded = dict(results_in(as_json(collect_numbers(of_model.equilibria))))
     assert loaded.keys() == {name for name in written if "dft" not in name}
     for name, result in loaded.items():
         assert result.pop("verdict") == written[name]["verdict"], name

@@ -59,7 +59,7 @@ def verify_against(tmp_path_factory):
 def test_a_long_ranged_attraction_is_within_the_error(verify_against):
     """A run of the reference gives the volume, and Bennett's method the free energy."""
     found = verify_against(make_argon("lj/cut 11"))
-    assert found.force_error < 0.01 and found._distance > 0.1
+    assert found.force_error < 0.01 and found.distance > 0.1
     for result, right in zip(found.results.values(), (1251.8, -0.7395), strict=True):
         assert abs(result.mean - right) < 3 * result.sampling_error
 

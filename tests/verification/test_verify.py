@@ -201,7 +201,7 @@ def test_the_numbers_below_the_fit_do_not_overlap(scale):
     )
     with style():
         figure, panels = new_panels(3)
-        verification = SimpleNamespace(_differences={"run": difference}, _lines=(), _phases={})
+        verification = SimpleNamespace(differences={"run": difference}, lines=(), phases={})
         draw_fit(panels[-1], verification)
         figure.canvas.draw()
         boxes = [label.get_window_extent() for label in panels[-1].get_xticklabels()]

@@ -83,7 +83,7 @@ def test_an_output_without_forces_leaves_those_of_the_others(run, outputs):
     outputs[3].write_text(pw(run[2][3]).partition("Forces acting")[0])
     with pytest.warns(QuorumWarning, match="03.pw.out: .*no forces"):
         verification, _ = verified(run, ["dft", run[2][20]], model=argon())
-    assert all(x.has_forces for x in verification._differences.values())
+    assert all(x.has_forces for x in verification.differences.values())
     assert verified(run, "dft")[0].n_single_points == 20  # without a model, forces are not used
 
 

@@ -33,7 +33,7 @@ def test_the_melting_line_grows_with_the_depth_of_the_well(tmp_path, monkeypatch
     (path := tmp_path / "phases.toml").write_text(PHASES)
     assert run(str(path), MPI.COMM_WORLD) == 0
     found = verify_transitions(path, argon(1.0, ENERGY), n_atoms=100, folder=tmp_path / "verify")
-    assert len(found.results) == 9 and len(found._differences) == 6
+    assert len(found.results) == 9 and len(found.differences) == 6
     for result in found.results.values():
         own = result.of_model
         exact_K = (ENERGY - 1) * (own.mean - own.slope_K_GPa * own.pressure_GPa)

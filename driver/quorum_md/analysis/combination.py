@@ -252,7 +252,7 @@ def _notes(
     if len({*known.values()}) > 1:
         listed = ", ".join(f"{name} at {kelvin:g} K" for name, kelvin in known.items())
         notes.append(f"the runs are at different temperatures: {listed}")
-    unnamed = [x.origin.name for x in results if x._n_members and not x.origin.names_committee]
+    unnamed = [x.origin.name for x in results if x.committee_size and not x.origin.names_committee]
     if unnamed and len({x.origin.name.partition(".")[0] for x in results}) > 1:
         notes.append(
             f"not checked: the files of {', '.join(dict.fromkeys(unnamed))} do not name their "

@@ -58,7 +58,7 @@ class ControlVariates:
         if frames is None or len(frames) < _FEWEST_FRAMES or run.energies_eV.shape[1] < 2:
             return None
         is_plain = run.n_beads == 1 and run.weights is None and not (run.biases or run.departures)
-        unfit = run._traits & {
+        unfit = run.traits & {
             Trait.SOME_ATOMS,
             Trait.OPEN_BOUNDARY,
             Trait.MODE_TEMPERATURES,
@@ -72,7 +72,7 @@ class ControlVariates:
     ) -> Reweighted:
         """An average over a run with less noise in its members, if that is possible."""
         is_response = observable.name in (HEAT_CAPACITY, *MODULI)
-        if not (is_response or run._is_of_bulk(observable)) or run.weights is not None:
+        if not (is_response or run.is_of_bulk(observable)) or run.weights is not None:
             return result
         rows, own = np.isin(run.steps, self._run.steps), np.isin(self._run.steps, run.steps)
         if own.sum() < _FEWEST_FRAMES or (virials_eV := self._virials_eV) is None:
@@ -84,7 +84,7 @@ class ControlVariates:
         options: Any = {"method": method, "order": result.order}
         if is_response:
             response = self._response(observable, virials_eV)
-            sharp = average_response(response, self._run._committee_run(), **options)
+            sharp = average_response(response, self._run.committee_run(), **options)
         else:
             values = observable.values[rows]
             values = _controlled(values if observable.committee else values[:, None], virials_eV)
@@ -119,7 +119,7 @@ class ControlVariates:
             return pressure_slope(volumes_A3, excess_GPa, MODULI[observable.name])
         enthalpies = (run.energies_eV - run.energies_eV[0, 0] + self._work_eV[:, None]) / run.kT_eV
         variables = np.stack([enthalpies, _controlled(enthalpies, virials_eV)], axis=-1)
-        return Response(variables, lambda _, products: products[:, 0, 1] / observable._divisor)
+        return Response(variables, lambda _, products: products[:, 0, 1] / observable.divisor)
 
     def _strains(self) -> list[Array]:
         """Strains (3, 3) that span those of the barostat; the isotropic one comes first."""

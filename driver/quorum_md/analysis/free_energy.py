@@ -56,7 +56,7 @@ def free_energies_of(
         raise QuorumError(f"{last.table.path}: is at {last_p:g} bar, expected {p:g} bar")
     parts = []
     for frames, n in zip(runs, (atoms[0], atoms[-1]), strict=False):
-        frames._require_energy("a free energy")
+        frames.require_energy("a free energy")
         if n_atoms:
             check_atoms(n, frames.n_atoms, frames.table.path)
         energies = free_energies(
@@ -68,15 +68,15 @@ def free_energies_of(
             order=order,
             n_atoms=frames.n_atoms or (n if n_atoms else None),
         )
-        if frames._relaxation:
-            energies = frames._relaxation.judged(energies)
-        energies = doubted(energies, *frames._doubts_on("free energy"))
+        if frames.relaxation:
+            energies = frames.relaxation.judged(energies)
+        energies = doubted(energies, *frames.doubts_on("free energy"))
         for bias in frames.biases:
             fact = f"{frames.table.path}: {bias.name} acted, which changes free energies"
             energies = doubted(energies, Reason(Kind.WRONG_ENSEMBLE, fact, "run without"))
         if outside := reason_of(frames.departures, frames.steps):
             energies = overruled(energies, outside.about(frames.table.path))
-        origin = frames._origin("free energy", "eV/atom" if n_atoms else "eV")
+        origin = frames.origin("free energy", "eV/atom" if n_atoms else "eV")
         parts.append(replace(energies, origin=origin).per(n))
     return parts[0] if not minus else parts[0].minus(parts[1])
 

@@ -331,7 +331,7 @@ class LatticeMembers:
             times.append(of_run / len(own))
             n_before += len(own)
         row = np.concatenate(rows)
-        committee = run._committee_run()
+        committee = run.committee_run()
         values = observable.values[row].reshape(len(row), -1)
         weights = committee.weights.values[row]
         sample = _Sample(np.concatenate(found), weights, values, committee.reduced(row)[:, :-1])

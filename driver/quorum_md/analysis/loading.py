@@ -124,7 +124,7 @@ def _read_columns(run: Run, name: str, given_unit: str) -> StatedBias:
     biases = find_summed(run, name) or [bias for bias in run.biases if bias.column == name]
     columns = [run.table.column(x) for x in [bias.column for bias in biases] or [name]]
     bias_eV = np.sum([x.values * choose_column_eV(run, x, given_unit) for x in columns], axis=0)
-    actions = [action for bias in biases for _, action in bias._list_actions()]
+    actions = [action for bias in biases for _, action in bias.list_actions()]
     for action in actions:
         # PLUMED reports no energy at the steps between
         if (stride := read_number(action, "STRIDE", 1)) > 1 and (run.steps % stride).any():
@@ -139,13 +139,13 @@ def _read_columns(run: Run, name: str, given_unit: str) -> StatedBias:
 
 def _list_opes(biases: Sequence[Bias]) -> list[str]:
     """Return the labels of the actions of OPES among some biases."""
-    actions = (action for bias in biases for _, action in bias._list_actions())
+    actions = (action for bias in biases for _, action in bias.list_actions())
     return [action.label for action in actions if look_up(action.name) == CONVERGING]
 
 
 def _find_weight(run: Run, inputs: Sequence[PlumedFacts], name: str) -> float:
     """Return the factor by which i-PI has multiplied the energies that COLVAR has."""
-    inputs = inputs or [facts for bias in run.biases for facts in bias._inputs]
+    inputs = inputs or [facts for bias in run.biases for facts in bias.inputs]
     weights = {facts.weight for facts in inputs} or {1.0}
     if len(weights) > 1 or any(facts.is_on_beads for facts in inputs):
         found = (
@@ -249,7 +249,7 @@ def load_runs(
         runs = without_biases(read, discard, BiasOptions(bias, bias_unit, timestep_fs, stride))
     for member, own in member_runs:
         request = replace(first, files=_list_files(own), discard=discard, **_OF_FIRST_RUN)
-        runs = [*runs, *(replace(x, _member=member) for x in with_biases(read_pool(request, [])))]
+        runs = [*runs, *(replace(x, member=member) for x in with_biases(read_pool(request, [])))]
     return vouch_for_settings(runs, [harmless] if isinstance(harmless, str) else harmless)
 
 

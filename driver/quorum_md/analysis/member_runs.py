@@ -52,8 +52,8 @@ def sort_by_driver(runs: Sequence[Run]) -> tuple[list[int], dict[int, list[int]]
     Runs that the mean drove are the committee's. Without any, those are that have the driving
     potential of the first. Raises `QuorumError` if a member's run does not fit them.
     """
-    committees = [run for run in runs if run.energies_eV.shape[1] > 1 and run._member is None]
-    if not committees and (stated := [run for run in runs if run._member is not None]):
+    committees = [run for run in runs if run.energies_eV.shape[1] > 1 and run.member is None]
+    if not committees and (stated := [run for run in runs if run.member is not None]):
         raise QuorumError(
             f"--member-run: {stated[0].table.path} has no run of a committee beside it, expected "
             "one in the same state with the energies of all members; give that first"
@@ -95,30 +95,30 @@ def _find_member(run: Run, first: Run) -> int | None:
                     f"{path}: has the members {', '.join(run.potentials)}, expected "
                     f"{', '.join(first.potentials)} as in {first.table.path}; print them alike"
                 )
-    if run._member is None and is_single and found is None:
+    if run.member is None and is_single and found is None:
         raise QuorumError(
             f"{path}: has 1 potential, but {first.table.path} has {n_members} members; expected "
             "one committee, or --member-run INDEX FILE if one of its members drove this run"
         )
-    if run._member is None:
+    if run.member is None:
         return found
-    if not 0 <= run._member < n_members:
+    if not 0 <= run.member < n_members:
         raise QuorumError(
-            f"--member-run: got {run._member}, expected a member from 0 to {n_members - 1}"
+            f"--member-run: got {run.member}, expected a member from 0 to {n_members - 1}"
         )
-    if found != run._member and (found is not None or not is_single):
+    if found != run.member and (found is not None or not is_single):
         driver = "none of them" if found is None else f"member {found}"
         raise QuorumError(
             f"{path}: among the members of {first.table.path}, {driver} drove it, expected member "
-            f"{run._member}; correct --member-run"
+            f"{run.member}; correct --member-run"
         )
-    return run._member
+    return run.member
 
 
 def _check_run(run: Run, committees: Sequence[Run]) -> None:
     """Raise `QuorumError` unless a member's run has the system and a state of the committee's."""
     first = committees[0]
-    if first._committee_run()._is_linear:
+    if first.committee_run().is_linear:
         raise QuorumError(
             f"{run.table.path}: is the run of one member, but those of {first.table.path} are a "
             "linear response, which counts to first order only; average this run by itself"
@@ -141,7 +141,7 @@ def take_own_averages(
 ) -> Reweighted:
     """Return an average in which some members have the values of their own runs.
 
-    `result` is from `run`, whose `_own_runs` are these members. So its verdict does not concern
+    `result` is from `run`, whose `own_runs` are these members. So its verdict does not concern
     them, and its noise lacks only their sampling errors. Their runs are compared with it and with
     `expanded`, which is the same average by the cumulant expansion.
     """
@@ -226,7 +226,7 @@ def _judge_own_average(
 
 def _measure_excess_energy_kT(run: Run, member: int, own: Run) -> float:
     """Return a member's energy per atom in its own run, less that reweighted to first order."""
-    committee, alone = run._committee_run(), own._committee_run()
+    committee, alone = run.committee_run(), own.committee_run()
     energies_eV, weights = committee.energies_eV[:, member], committee.weights.values
     mean_eV = weights @ energies_eV
     h = committee.reduced(slice(None))[:, member]
@@ -237,6 +237,6 @@ def _measure_excess_energy_kT(run: Run, member: int, own: Run) -> float:
 
 def _describe_motion(run: Run) -> str:
     """Return "vibrate" or "flow" if a run shows that all of its atoms do so, else ""."""
-    if run._relaxation and run._relaxation.is_solid:
+    if run.relaxation and run.relaxation.is_solid:
         return "vibrate"
-    return "flow" if run._relaxation and run._relaxation.is_liquid else ""
+    return "flow" if run.relaxation and run.relaxation.is_liquid else ""

@@ -116,13 +116,13 @@ def along_replicas(runs: Sequence[Run], samples: Sequence[Frames | None]) -> lis
     pieces: dict[tuple[str, int], list[Frames]] = {}
     for run, frames in zip(runs, samples, strict=True):
         if frames:
-            replicas = run._replicas[np.searchsorted(run.steps, frames.steps)]
+            replicas = run.replicas[np.searchsorted(run.steps, frames.steps)]
             for k in np.unique(replicas):
                 pieces.setdefault((run.exchange, k), []).append(frames.part(replicas == k))
 
     @cache
     def path_of(exchange: str, replica: int) -> _Path:
-        path = _Path(any(Trait.SWAPS in run._traits for run in runs))
+        path = _Path(any(Trait.SWAPS in run.traits for run in runs))
         if own := pieces.pop((exchange, replica), None):
             frames = join([with_elements(piece, own) for piece in own])
             path.follow(frames.part(np.unique(frames.steps, return_index=True)[1]))
@@ -143,22 +143,22 @@ def with_elements(frames: Frames, pieces: Sequence[Frames]) -> Frames:
 
 def _with_paths(run: Run, path_of: Callable[[int], _Path]) -> Run:
     """A run with the motions of its replicas, and with their changes unless it counts swaps."""
-    if not (relaxation := run._relaxation):
+    if not (relaxation := run.relaxation):
         return run
-    paths = {k: path_of(k) for k in np.unique(run._replicas)}
+    paths = {k: path_of(k) for k in np.unique(run.replicas)}
     if relaxation.lacks_counts and any(len(path.steps) > 1 for path in paths.values()):
         # changes in a part of the run are a lower bound
         rarest = of_median_row(
-            run._replicas,
-            lambda k: paths[k].turnover(run._swapping) if paths[k].steps else UNCOUNTED,
+            run.replicas,
+            lambda k: paths[k].turnover(run.swapping) if paths[k].steps else UNCOUNTED,
             rank_turnover,
         )
         relaxation = replace(relaxation, rarest=rarest)
     whole = {k: path for k, path in paths.items() if path.spans(relaxation.n_steps)}
-    motions = typical_motions(run._replicas, lambda k: whole[k].motions if k in whole else ())
+    motions = typical_motions(run.replicas, lambda k: whole[k].motions if k in whole else ())
     if any(motion.state != "unknown" for motion in motions):
         relaxation = replace(relaxation, motions=motions)
-    return replace(run, _relaxation=relaxation)
+    return replace(run, relaxation=relaxation)
 
 
 class Survey(Watched):
@@ -171,7 +171,7 @@ class Survey(Watched):
 
     def chunks(self, size: int | None = None) -> Iterator[Frames]:
         """Read the frames as `Trajectory.chunks` does."""
-        self._path = _Path(Trait.SWAPS in self._run._traits)
+        self._path = _Path(Trait.SWAPS in self._run.traits)
         self._sample: list[Frames] = []
         self._n_on_rows, self._thinning = 0, 1
         first, last = self._run.steps.min(), self._run.steps.max()
@@ -218,23 +218,23 @@ class Survey(Watched):
             Trait.OPEN_BOUNDARY: not first.pbc.all()
             or (not is_part and path.tail is not None and has_vacuum(path.tail)),
         }
-        run = replace(run, _traits=run._traits | {trait for trait in found if found[trait]})
+        run = replace(run, traits=run.traits | {trait for trait in found if found[trait]})
         if is_part:
             return run.with_note(f"{self.path}: has only a group of {first.n_atoms} atoms")
         volume_A3 = first.volumes_A3[0] / first.n_atoms if first.pbc.all() else np.inf
         if reason := vapour(run.table.models, volume_A3):
             run = replace(run, doubts=(*run.doubts, reason))
-        if run.exchange or not (relaxation := run._relaxation):  # see `along_replicas`
+        if run.exchange or not (relaxation := run.relaxation):  # see `along_replicas`
             return run
         is_long = len(path.steps) >= FEWEST_ROWS and path.spans(relaxation.n_steps)
         if np.isnan(relaxation.swaps) and is_long and relaxation.lacks_counts:
             relaxation = replace(relaxation, swaps=path.changes.sum() / first.n_atoms)
-        return _with_paths(replace(run, _relaxation=relaxation), lambda _: path)
+        return _with_paths(replace(run, relaxation=relaxation), lambda _: path)
 
     def keeps_elements(self) -> bool:
         """Return whether the run has no swaps, and each atom ends as the element that it was."""
         path = self._path
-        if path.tail is None or Trait.SWAPS in self._run._traits:
+        if path.tail is None or Trait.SWAPS in self._run.traits:
             return False
         first, last = (np.array(x.elements)[x.species[-1]] for x in (path._start, path.tail))
         return bool(np.array_equal(first, last))

@@ -22,7 +22,7 @@ _LEAST_LIKENESS = 0.7  # of a name that is suggested; among so many, a remote on
 def check_known(name: str, run: Run) -> None:
     """Raise `QuorumError`, with all that can be averaged, unless a run has such a column."""
     table = run.table
-    if run._fluctuation(name):
+    if run.fluctuation(name):
         return
     try:
         run.expand(name)

@@ -113,7 +113,7 @@ class Per:
         if not is_extensive(observable.name, unit):
             return observable
         values = observable.values / count
-        return replace(observable, values=values, unit=self._of(unit), _divisor=count)
+        return replace(observable, values=values, unit=self._of(unit), divisor=count)
 
     def _of(self, unit: str) -> str:
         return f"{unit}/{self.word}"

@@ -88,11 +88,11 @@ def _inputs(
     """Files, frames and settings behind the averages of a section."""
     frames = section.frames
     own = "temperature_K constant_volume kT_eV n_discarded stride n_beads n_atoms".split()
-    counts = (x._divisor for x, _ in section.results if split_per(x.unit)[1] == "molecule")
+    counts = (x.divisor for x, _ in section.results if split_per(x.unit)[1] == "molecule")
     return {name: getattr(frames, name) for name in own} | {
-        "pressure_GPa": frames._pressure_GPa,
+        "pressure_GPa": frames.pressure_GPa,
         "n_molecules": next(counts, None),
-        "kinetic_heat_capacity": frames._momenta or FREE,
+        "kinetic_heat_capacity": frames.momenta or FREE,
         "properties": ", ".join(frames.table.files),
         "committee": frames.committee_paths,
         "input": input_path and str(input_path),

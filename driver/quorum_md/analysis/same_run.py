@@ -68,7 +68,7 @@ def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> Non
             )
         if len(deviations) and np.ptp(ours) > allowed:
             return
-    if run.n_beads > 1 or Trait.NO_ENERGY in run._traits or run._sampling.moves_after_energies:
+    if run.n_beads > 1 or Trait.NO_ENERGY in run.traits or run.sampling.moves_after_energies:
         return
     for energies in (_energies_in_frames, _energies_by_model):
         if (sample := energies(trajectory, run)) is None:
@@ -96,7 +96,7 @@ def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Integers, Array]
         step = (
             frame.header.step
             if trajectory.every is None
-            else trajectory._first_step + k * trajectory.every
+            else trajectory.first_step + k * trajectory.every
         )
         if not texts or len(energies) == _MOST_FRAMES:
             break

@@ -205,7 +205,7 @@ def read_steps_and_energies(source: Path, reading: Mapping[str, Any]) -> Iterato
     if has_units := name in LAMMPS_UNITS:
         reading = {**reading, "units": name}
     of_ipi = masses_beside(source) if first is not None and first.header.bead is not None else None
-    for index, atoms in enumerate(iter_frames(source, **reading, _masses=of_ipi)):
+    for index, atoms in enumerate(iter_frames(source, **reading, masses=of_ipi)):
         atoms.info.setdefault("step", index)
         if has_units and "Potential_energy" in atoms.info:
             atoms.info[_OF_ENGINE] = atoms.info["Potential_energy"]

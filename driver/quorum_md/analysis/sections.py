@@ -260,7 +260,7 @@ def averages_of(
     ) -> Section:
         state = temperature_K, None if pressure_GPa is None else pressure_GPa / BAR_GPA
         found = _section(group, state, names, units, function, method, order, per)
-        return found._replace(pressure_GPa=found.frames._pressure_GPa) if by_pressure else found
+        return found._replace(pressure_GPa=found.frames.pressure_GPa) if by_pressure else found
 
     by_pressure = split == "pressure"
     if by_pressure and not kelvins:
@@ -326,7 +326,7 @@ def trajectory_of_each(runs: Sequence[Run], files: TrajectoryFiles) -> Trajector
         )
     for file in files[0] if len(files) == 1 < len(runs) else ():
         for run in runs:
-            run._stages.check_shared(file.path if isinstance(file, Trajectory) else str(file))
+            run.stages.check_shared(file.path if isinstance(file, Trajectory) else str(file))
     return [*files] * len(runs) if len(files) == 1 else files
 
 
@@ -359,14 +359,14 @@ def _section(
     results = []
     for part, observable in chosen:
         if averages := _find_own_averages(of_members, observable, function):
-            part = replace(part, _own_runs=(*averages,))
+            part = replace(part, own_runs=(*averages,))
         if function is None:
             shown, result = observable, part.average(observable, method=method, order=order)
             if along and along.controls and potential is None and not averages:
                 result = along.controls.sharpened(part, observable, result, method)
-                shown = replace(shown, _sharpened=along.controls.sharpened)
-            if observable._on_lattice and potential is None and method == "auto" and not averages:
-                result = observable._on_lattice(part, observable, result)
+                shown = replace(shown, sharpened=along.controls.sharpened)
+            if observable.on_lattice and potential is None and method == "auto" and not averages:
+                result = observable.on_lattice(part, observable, result)
         else:
             shown, result = part.function(function, observable, method=method, order=order)
         if potential is not None:
@@ -498,14 +498,14 @@ def describe_members(section: Section) -> list[str]:
     lines = [describe_interval(fullest.n_members, find_calibration(section.frames))]
     if fullest.distances is not None:
         is_expanded = any(result.method == "cumulant" for result in averages)
-        has_limit = is_expanded and not section.frames._committee_run()._is_linear
+        has_limit = is_expanded and not section.frames.committee_run().is_linear
         lines.insert(0, describe_distances(fullest.distances, has_limit=has_limit))
     return [*filter(None, lines)]
 
 
 def find_calibration(frames: Run) -> bool | None:
     """Return whether the spread of a run's committee is calibrated; None if no file tells."""
-    return read_calibration(frames._origin("", ""), _find_folder(frames))
+    return read_calibration(frames.origin("", ""), _find_folder(frames))
 
 
 def notes_on(frames: Run) -> list[str]:

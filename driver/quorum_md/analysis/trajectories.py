@@ -138,7 +138,7 @@ class TrajectoryObservables:
         names: Sequence[str],
         trajectories: Sequence[Sequence[Trajectory]],
         timestep_fs: float | None = None,
-        _like: TrajectoryObservables | None = None,
+        like: TrajectoryObservables | None = None,
     ) -> None:
         if len(runs) == 1 < len(trajectories):
             trajectories = [[file for files in trajectories for file in files]]
@@ -150,7 +150,7 @@ class TrajectoryObservables:
         self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
         self.runs: list[Run] = []  # with what their trajectories show
         # the runs of members follow that of their committee
-        self._rdf_cutoff_A: float | None = _like._rdf_cutoff_A if _like else None
+        self._rdf_cutoff_A: float | None = like._rdf_cutoff_A if like else None
         self.controls: ControlVariates | None = None
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
@@ -215,7 +215,7 @@ class TrajectoryObservables:
                 self._series[name].append((run.part(rows), replace(series, values=values)))
             check_same_run(run, watched, computed[-1] if has_volume else None)
         self.runs = along_replicas(self.runs, samples)
-        is_solid = all(run._relaxation and run._relaxation.is_solid for run in self.runs)
+        is_solid = all(run.relaxation and run.relaxation.is_solid for run in self.runs)
         self._has_frozen_order = keeps_elements and is_solid
         self._lattice = LatticeMembers(of_order)
         self._series = {name: self._informed(x) for name, x in self._series.items()}
@@ -228,7 +228,7 @@ class TrajectoryObservables:
     def _informed(self, parts: Sequence[tuple[Run, _T]]) -> list[tuple[Run, _T]]:
         """Parts of the runs, with what the trajectories of all runs show of their relaxation."""
         pairs = zip(self.runs, parts, strict=True)
-        return [(replace(part, _relaxation=run._relaxation), x) for run, (part, x) in pairs]
+        return [(replace(part, relaxation=run.relaxation), x) for run, (part, x) in pairs]
 
     def changed(self, change: _Adapter) -> TrajectoryObservables:
         """A copy whose `pooled` passes the frames and the observable through `change`."""
@@ -296,10 +296,10 @@ class TrajectoryObservables:
         committee, axes = ordered[0].committee, ordered[0].axes
         fault = self._faults.get(name, "")
         observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
-        observable = replace(observable, _doubts=(*doubts.values(),), _details=(*details,))
+        observable = replace(observable, doubts=(*doubts.values(),), details=(*details,))
         if name.partition(":")[0] == _ORDER:
             steps = {k: runs[k].steps for k in numbers}
-            observable = replace(observable, _on_lattice=partial(self._lattice.improve, steps))
+            observable = replace(observable, on_lattice=partial(self._lattice.improve, steps))
         return self._change(self._pooled[key], observable)
 
 
@@ -401,9 +401,9 @@ def open_files(
     """Return the trajectory of each bead of a run, or of one, with the facts of that run."""
     files = _open_all(paths, reading)
     check_system(run, files)
-    facts = run._dump_facts(files[0].path) if run._dump_facts and files else None
-    files = [run._stages.select_frames(x._with_run(facts)) for x in files]
-    files = run._dump_steps.select_frames(files, run.steps)
+    facts = run.dump_facts(files[0].path) if run.dump_facts and files else None
+    files = [run.stages.select_frames(x.with_run(facts)) for x in files]
+    files = run.dump_steps.select_frames(files, run.steps)
     files = [number_frames(run, x) for x in sort_by_state(run, files)]
     if len(files) not in (1, run.n_beads):
         files = join_files(files)
@@ -425,7 +425,7 @@ def assign_files(runs: Sequence[Run], files: Sequence[Sequence[_T]]) -> Sequence
     is_one_exchange = len({run.exchange for run in runs}) == 1
     if paths and is_one_exchange and all(find_replica(runs[0], x) is not None for x in paths):
         return [every] * len(runs)
-    prefixes = [x for run in runs for x in run._sampling.prefixes[:1]]
+    prefixes = [x for run in runs for x in run.sampling.prefixes[:1]]
     systems = [find_system(runs[0], path) for path in paths]
     if len({*prefixes}) == len(runs) and {*prefixes} <= {*systems} and all(systems):
         return [[x for x, y in zip(every, systems, strict=True) if y == own] for own in prefixes]
@@ -439,10 +439,10 @@ def paths_in(files: TrajectoryFiles) -> list[PathLike]:
 
 def with_masses(trajectory: Trajectory, run: Run) -> Trajectory:
     """A trajectory with the masses of its run, or else with those of an i-PI input beside it."""
-    masses = run._masses and run._masses()
+    masses = run.masses and run.masses()
     if masses is None or not masses.source:
         masses = masses_beside(trajectory.path)
-    return trajectory._with_masses(masses)
+    return trajectory.with_masses(masses)
 
 
 def needs_positions(name: str) -> bool:
@@ -504,7 +504,7 @@ def _dielectric(
         )
     frames = pool_group([run for run, _ in parts], group, temperature_K, pressure_bar)
     if OF_IONS in notes:
-        frames = replace(frames, _traits=frames._traits | {Trait.IONS})
+        frames = replace(frames, traits=frames.traits | {Trait.IONS})
     observable = frames.observable(name)
     lines = observable.note, *(f"{name}: {note}" for note in notes)
     return frames, replace(observable, note="\n".join(lines))
@@ -516,7 +516,7 @@ def along_trajectories(
     trajectories: TrajectoryFiles = (),
     reading: Mapping[str, Any] | None = None,
     timestep_fs: float | None = None,
-    _like: TrajectoryObservables | None = None,
+    like: TrajectoryObservables | None = None,
 ) -> TrajectoryObservables | None:
     """Compute those of the observables that need positions; None without them and without files.
 
@@ -541,7 +541,7 @@ def along_trajectories(
         raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
     reading = {**(reading or {}), "_together": paths_in(files)}
     beads = [_open_all(paths, reading) for paths in files]
-    return TrajectoryObservables(runs, names, beads, timestep_fs, _like)
+    return TrajectoryObservables(runs, names, beads, timestep_fs, like)
 
 
 def merged(notes_of_runs: Sequence[Sequence[str]]) -> list[str]:

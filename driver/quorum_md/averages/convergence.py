@@ -126,7 +126,7 @@ class RunningAverage:
         if len(self._offset) > 2 and self._agree:
             raise QuorumError(ALIKE)
         overlap, blocks = self._overlap.result(), concat_blocks(self._blocks)
-        overlap = replace(overlap, _rounding=rounding_kT(np.array(self._first_eV), self.kT_eV))
+        overlap = replace(overlap, rounding=rounding_kT(np.array(self._first_eV), self.kT_eV))
         parts = [blocks.total()]
         if self._rest is not None and (n_rest := len(self._rest[0])):
             parts.append(block_sums(self._rest, n_rest, self.method != "cumulant"))

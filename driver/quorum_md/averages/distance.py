@@ -139,7 +139,7 @@ def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None 
         heat *= 1 - np.corrcoef(run.driving_eV[rows], liquid_volumes[rows])[0, 1] ** 2
     if heat > _USUAL_HEAT:  # domains may fluctuate together, and count as fewer atoms
         h = run.reduced(rows)
-        if np.delete(h, run._own_runs, axis=1).std(axis=0).max() > DISTANCE_LIMIT * np.sqrt(size):
+        if np.delete(h, run.own_runs, axis=1).std(axis=0).max() > DISTANCE_LIMIT * np.sqrt(size):
             return 0.0
     return size
 

@@ -132,9 +132,9 @@ class FrameWeights(Restorable):
     exchanges: tuple[ExchangeFrames, ...] = ()  # runs that are states of one replica exchange
     one_state: bool = False  # all runs sampled one state, so that their averages differ by chance
     # the weights lead to another state and undo no bias, so that a run must relax as it stands
-    _changes_state: bool = False
-    _advice: str = CLOSER  # if the weights leave too few frames
-    _is_bounded: bool = False  # many frames have the largest weight, so that none can be missing
+    changes_state: bool = False
+    advice: str = CLOSER  # if the weights leave too few frames
+    is_bounded: bool = False  # many frames have the largest weight, so that none can be missing
 
     def sources(self) -> list[tuple[list[slice], ExchangeFrames | None]]:
         """Independent sources of frames, each as the slices of its runs.
@@ -234,7 +234,7 @@ def temperature_weights(
     """
     energy = finite("reference_energies_eV", reference_energies_eV, "frames")
     change = 1 / thermal_energy(target_kT_eV) - 1 / thermal_energy(kT_eV)
-    return replace(_of_one_state(-change * energy, lengths), _changes_state=True)
+    return replace(_of_one_state(-change * energy, lengths), changes_state=True)
 
 
 def mbar_weights(
@@ -275,7 +275,7 @@ def mbar_weights(
     exponent = -target_u - log_mixture
     weights = np.exp(exponent - exponent.max())
     lengths = tuple(int(n) for n in number if n)
-    return FrameWeights(weights, lengths, states, counted, _changes_state=True)
+    return FrameWeights(weights, lengths, states, counted, changes_state=True)
 
 
 @lru_cache(2)  # all wanted temperatures share them: for the rows, and for those with positions
@@ -338,7 +338,7 @@ class CommitteeRun:
     weights: FrameWeights  # normalised
     kT_eV: float
     driven_by_mean: bool  # V_ref is the mean of the members
-    _own_runs: tuple[int, ...] = ()  # members whose averages are taken from runs of their own
+    own_runs: tuple[int, ...] = ()  # members whose averages are taken from runs of their own
 
     @property
     def n_members(self) -> int:
@@ -349,7 +349,7 @@ class CommitteeRun:
         return self.energies_eV.shape[0]
 
     @cached_property
-    def _is_linear(self) -> bool:
+    def is_linear(self) -> bool:
         """True if the members count to first order only; see `members`."""
         if not are_linear(self.energies_eV):
             return False

@@ -118,7 +118,7 @@ def estimate(
         both = np.concatenate(np.broadcast_arrays(own, own[:, -1:]), -1) if about_mean else own
         moments = condense(both, run, direct=method == "direct")
         part = evaluate(
-            moments, method=method, order=order, about_mean=about_mean, _own_runs=run._own_runs
+            moments, method=method, order=order, about_mean=about_mean, own_runs=run.own_runs
         )
         parts.append([getattr(part, x.name)[..., : own.shape[-1]] for x in fields(part)])
     return MemberAverages(*(np.concatenate(x, axis=-1) for x in zip(*parts, strict=True)))
@@ -144,7 +144,7 @@ def evaluate(
     curvature: Array | float = 0.0,
     third_order: Array | float = 0.0,
     about_mean: bool = False,
-    _own_runs: tuple[int, ...] = (),
+    own_runs: tuple[int, ...] = (),
 ) -> MemberAverages:
     """Averages under all members, with their errors, from sums over the frames.
 
@@ -155,7 +155,7 @@ def evaluate(
             function of averages: the second order of the function itself.
         third_order: the same for the third order.
         about_mean: as in `estimate`; the second half of the components is the mean observable.
-        _own_runs: members whose values will be replaced, and so add nothing to `sampling_centred`.
+        own_runs: members whose values will be replaced, and so add nothing to `sampling_centred`.
     """
     whole, n_frames = moments.total, moments.n_frames
     mean_w, scale = whole.w[0] / n_frames, whole.unbias
@@ -195,9 +195,9 @@ def evaluate(
             if order == 2:
                 of_values = of_values + of_second
         members = of_values[:, :-1]
-        if _own_runs:
+        if own_runs:
             members = members.copy()
-            members[:, _own_runs] = 0.0
+            members[:, own_runs] = 0.0
         against = members - members.mean(axis=1, keepdims=True)
         return of_values, against, of_second[:, :-1], of_third[:, :-1], unit * zeroth[:, -1]
 
@@ -275,7 +275,7 @@ def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
     """
     weights = run.weights
     is_exchange = all(exchange for _, exchange in weights.sources())
-    if not weights._changes_state or is_exchange or not np.ptp(weights.values):
+    if not weights.changes_state or is_exchange or not np.ptp(weights.values):
         return np.inf
     level: Array = np.ones(run.n_frames)
     if not weights.one_state:

@@ -77,7 +77,7 @@ class _Linearised:
         flat = (weights**2).sum(axis=0) > 1 / (variables.shape[2] + 1)
         self._covariances[flat] += np.atleast_2d(np.cov(variables[:, -1].T)) * _STEP**0.5
         values = np.asarray(response.formula(self._means, self._covariances))
-        self.shape, self._values = values.shape[1:], values.reshape(len(values), -1)
+        self.shape, self.values = values.shape[1:], values.reshape(len(values), -1)
         self._by_mean, self._by_covariance = _slopes(response, self._means, self._covariances)
         # (K + 1, m) second and third order of the formula, from the shift of the means
         self.curvature = -np.einsum("rmij,ri,rj->rm", self._by_covariance, shifts, shifts)
@@ -90,7 +90,7 @@ class _Linearised:
         columns = []
         for k, covariance in enumerate(self._covariances):
             deviations = self._variables[:, k] - self._means[k]
-            own = self._values, self._by_mean, self._by_covariance
+            own = self.values, self._by_mean, self._by_covariance
             columns.append(_in_frames(deviations, covariance, *(x[k, components] for x in own)))
         return np.stack(columns, axis=1)
 
@@ -161,12 +161,12 @@ def response_and_noise(
     inefficiency = max(x["inefficiency"] for x in memories)
     relaxations = min(x["relaxations"] for x in memories)
     relaxations = min(relaxations, *(relaxations_of_runs(x[:, None], run) for x in variables))
-    method = "cumulant" if method == "auto" and run._is_linear else method
+    method = "cumulant" if method == "auto" and run.is_linear else method
     heaviest = variables[:, select_heaviest_run(run)]
 
     def average(method: str) -> Reweighted:
         averages, least, shape = _averages(response, run, overlaps, method, order)
-        if run._is_linear and (method, order) == ("cumulant", 1):
+        if run.is_linear and (method, order) == ("cumulant", 1):
             averages = _to_first_order(averages, response, run, overlaps)
         n_independent = run.n_frames / max(inefficiency, 1)
         averages = allow_for_missed_tails(averages, heaviest, n_independent, response.is_heat)
@@ -193,7 +193,7 @@ def _averages(
             "third_order": linearised.third[:, components],
         }
         sums = condense(values, run, direct=method == "direct")
-        parts.append(evaluate(sums, method=method, order=order, **own, _own_runs=run._own_runs))
+        parts.append(evaluate(sums, method=method, order=order, **own, own_runs=run.own_runs))
         least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
     names = [array.name for array in fields(MemberAverages)]
     joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)

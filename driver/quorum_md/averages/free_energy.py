@@ -221,7 +221,7 @@ def free_energies(
     run = ensemble(member_energies_eV, kT_eV, reference, weights)
     if run.n_members < 2:
         raise QuorumError("member_energies_eV: got 1 member; one potential has no model error")
-    order = 2 if run._is_linear else order  # the same values; their second cumulant is no doubt
+    order = 2 if run.is_linear else order  # the same values; their second cumulant is no doubt
     no_observable, overlaps = np.zeros((run.n_frames, 1)), overlap(run)
     moments = condense(no_observable, run, direct=method == "direct")
     total, n_frames = moments.total, moments.n_frames
@@ -266,7 +266,7 @@ def free_energies(
         first=float(np.std(values[:-1], ddof=1)),
         higher=(_omitted(run, order, variance[:-1], n_frames / inefficiency),),
         sampling=float(np.sqrt((own**2).mean())) / kT,
-        _advice_on_weights=overlaps._advice_on_weights,
+        advice_on_weights=overlaps.advice_on_weights,
     )
     verdict, reasons = judge_free_energy(evidence, order)
     result = with_spread(
@@ -500,7 +500,7 @@ def melting_point(
     *,
     degree: int = 1,
     enthalpies: Sequence[tuple[float, float, float]] = (),
-    _enthalpy_shifts: Sequence[Shifts] = (),
+    enthalpy_shifts: Sequence[Shifts] = (),
 ) -> MeltingPoint:
     """Melting point of every member from chemical potentials at several temperatures.
 
@@ -555,7 +555,7 @@ def melting_point(
     # δμ at the root is a weighted sum of those at the temperatures, and so is its noise
     share = at_root @ curve.of_shifts
     changes = own.T @ curve.of_shifts.T  # (K, degree + 1) of the coefficients
-    lines = _fit_lines(T, curve, shifts, _enthalpy_shifts)
+    lines = _fit_lines(T, curve, shifts, enthalpy_shifts)
     if lines is not None:
         changes = np.pad(lines.coefficients, [(0, 0), (degree - 1, 0)])
         changes += curve.of_shifts @ mean_shift

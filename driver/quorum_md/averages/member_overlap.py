@@ -34,15 +34,15 @@ class Overlap:
     moments: tuple[Array, Array]
     n_runs: int = 1  # independent runs
     one_state: bool = False  # all runs sampled one state
-    _harmonic_size: float = 0.0  # of a uniform phase, for a sum over its atoms; see `distance`
-    _thermal_share: float = 1.0  # of that sum
-    _is_linear: bool = False  # the members are a linear response, and their energies Gaussian
-    _sigma_gap: float = np.inf  # largest standard deviation of h less that of the first member
-    _rounding: float = 0.0  # the part of it that may be rounding; see `members`
-    _advice_on_weights: str = CLOSER
-    _is_bounded: bool = False  # as in `FrameWeights`
-    _own_runs: tuple[int, ...] = ()  # as in `CommitteeRun`, like the next
-    _is_driven_by_mean: bool = True
+    harmonic_size: float = 0.0  # of a uniform phase, for a sum over its atoms; see `distance`
+    thermal_share: float = 1.0  # of that sum
+    is_linear: bool = False  # the members are a linear response, and their energies Gaussian
+    sigma_gap: float = np.inf  # largest standard deviation of h less that of the first member
+    rounding: float = 0.0  # the part of it that may be rounding; see `members`
+    advice_on_weights: str = CLOSER
+    is_bounded: bool = False  # as in `FrameWeights`
+    own_runs: tuple[int, ...] = ()  # as in `CommitteeRun`, like the next
+    is_driven_by_mean: bool = True
 
 
 def overlap(run: CommitteeRun) -> Overlap:
@@ -52,14 +52,14 @@ def overlap(run: CommitteeRun) -> Overlap:
         sums.add(run.weights.values[rows], run.reduced(rows)[:, :-1])
     weights = run.weights
     return replace(
-        sums.result(weights._advice),
-        _rounding=rounding_kT(run.energies_eV, run.kT_eV),
+        sums.result(weights.advice),
+        rounding=rounding_kT(run.energies_eV, run.kT_eV),
         n_runs=len(weights.sources()),
         one_state=weights.one_state,
-        _is_bounded=weights._is_bounded,
-        _own_runs=run._own_runs,
-        _is_driven_by_mean=run.driven_by_mean,
-        _is_linear=run._is_linear and has_gaussian_energies(run),
+        is_bounded=weights.is_bounded,
+        own_runs=run.own_runs,
+        is_driven_by_mean=run.driven_by_mean,
+        is_linear=run.is_linear and has_gaussian_energies(run),
     )
 
 
@@ -124,7 +124,7 @@ class OverlapSums:
         return Overlap(
             samples[:-1], np.sqrt(np.maximum(variance[:-1], 0.0)), float(samples[-1]),
             expected, float(moments[1][1] / moments[0][1]), float(drift), moments,
-            _sigma_gap=sigma_gap if len(gap) > 1 else np.inf, _advice_on_weights=advice,
+            sigma_gap=sigma_gap if len(gap) > 1 else np.inf, advice_on_weights=advice,
         )  # fmt: skip
 
 

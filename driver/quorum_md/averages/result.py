@@ -137,7 +137,7 @@ class Result(WithReasons):
     @property
     def model_error_bound(self) -> Any:
         """(…) upper bound of a model error that the run does not resolve; right in 9 of 10 runs."""
-        n_members = self._n_members
+        n_members = self.committee_size
         if not n_members:
             return np.full(np.shape(self.mean), np.nan)[()]
         return upper_bound(np.std(self.members, axis=0, ddof=1), self.model_error_noise, n_members)
@@ -148,7 +148,7 @@ class Result(WithReasons):
         return error_or_bound(self.model_error, self.model_error_bound)
 
     @property
-    def _n_members(self) -> int:
+    def committee_size(self) -> int:
         """Number of members; 0 without a committee."""
         n_members = len(self.every_member)
         return n_members if n_members > 1 else 0
@@ -166,24 +166,24 @@ class Result(WithReasons):
             "unit": self.unit,
             "mean": self.mean,
             "sampling_error": self.sampling_error,
-            **(of_members if self._n_members else dict.fromkeys(of_members)),
+            **(of_members if self.committee_size else dict.fromkeys(of_members)),
             "verdict": self.verdict,
             **reasons_for_json(full_reasons(self)),
             "origin": self.origin.sources(),
         }
 
-    def _with_errors(self) -> str:
+    def with_errors(self) -> str:
         """A single number as "3.52 ± 0.04 (sampling) ± 0.11 (model) eV"."""
         numbers = self.mean, self.sampling_error, self.model_error, self.model_error_bound
         mean, sampling, model = rounded(*map(float, numbers))
-        errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if self._n_members else "")
+        errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if self.committee_size else "")
         return f"{mean} {errors} {self.unit}".rstrip()
 
     def __str__(self) -> str:
         if np.ndim(self.mean):
             unit = f" in {self.unit}" if self.unit else ""
             return f"{np.size(self.mean)} numbers{unit}, {self.verdict}"
-        return f"{self._with_errors()}, {self.verdict}"
+        return f"{self.with_errors()}, {self.verdict}"
 
     def part(self, name: str | int) -> Result:
         """One of several numbers, by its name ("Mo-Ta, shell 1") or by its place, from 0."""
@@ -313,7 +313,7 @@ def _as_combined(result: Result) -> _Combined:
             "cannot be paired; apply the formula with --function of `quorum reweight`"
         )
     error = np.broadcast_to(np.asarray(result.sampling_error, dtype=float), mean.shape)
-    members = np.asarray(result.members) if result._n_members else np.empty((0, *mean.shape))
+    members = np.asarray(result.members) if result.committee_size else np.empty((0, *mean.shape))
     noise = np.broadcast_to(np.nan_to_num(result.model_error_noise), mean.shape)
     step = np.where(error > 0, error, noise)
     in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
@@ -405,7 +405,7 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
 def _common_origin(results: Sequence[_Combined], unit: str) -> Origin:
     """The origin of a function of results; raises `QuorumError` if they do not go together."""
     first, last = results[0], results[-1]
-    check_same_committee(first.origin, last.origin, (first._n_members, last._n_members))
+    check_same_committee(first.origin, last.origin, (first.committee_size, last.committee_size))
     arrays = [x for x in results if np.ndim(x.mean)]
     if len(arrays) == 2 and not same_axes(*arrays):
         names = [x.origin.name or "a term" for x in arrays]

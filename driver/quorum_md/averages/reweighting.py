@@ -138,8 +138,8 @@ def reweight(
     order: int = 1,
     committee: str | None = None,
     n_atoms: int | None = None,
-    _own_runs: tuple[int, ...] = (),
-    _liquid_volumes: Array | None = None,
+    own_runs: tuple[int, ...] = (),
+    liquid_volumes: Array | None = None,
 ) -> Reweighted:
     """Average of an observable with its sampling error, its model error and a verdict.
 
@@ -171,21 +171,21 @@ def reweight(
     Source: G. Imbalzano et al., J. Chem. Phys. 154, 074102 (2021), doi:10.1063/5.0036522.
     """
     method = check_method(method, order)
-    run = replace(ensemble(member_energies_eV, kT_eV, reference, weights), _own_runs=_own_runs)
+    run = replace(ensemble(member_energies_eV, kT_eV, reference, weights), own_runs=own_runs)
     axes: Any = {None: [], "paired": [run.n_members], "independent": ["members"]}
     expect(committee in axes, "committee", committee, 'None, "paired" or "independent"')
     values = finite("observable", observable, run.n_frames, *axes[committee], "…")
     overlaps = overlap(run)
     if n_atoms and run.n_members > 1:
         share = 1.0 if committee else thermal_share(values.reshape(len(values), -1), run)
-        size = harmonic_size(run, n_atoms, _liquid_volumes)
-        overlaps = replace(overlaps, _harmonic_size=size, _thermal_share=share)
+        size = harmonic_size(run, n_atoms, liquid_volumes)
+        overlaps = replace(overlaps, harmonic_size=size, thermal_share=share)
     if committee == "paired":
         source, shape = with_mean(values), values.shape[2:]
     else:
         source, shape = values.reshape(len(values), -1), values.shape[1:]
 
-    method = "cumulant" if method == "auto" and run._is_linear else method
+    method = "cumulant" if method == "auto" and run.is_linear else method
     is_bulk = (n_atoms or 0) >= FEWEST_ATOMS
     is_energy = is_bulk and committee == "paired" and _holds_energies(source, run)
     of_mean = values.mean(axis=1) if committee else values
@@ -195,13 +195,13 @@ def reweight(
         if committee == "independent":
             return _independent(values, run, overlaps, method, order, relaxations)
         result = estimate(
-            source, run, method=method, order=order, about_mean=is_energy or run._is_linear
+            source, run, method=method, order=order, about_mean=is_energy or run.is_linear
         )
         about = run.kT_eV, run.n_frames, method, order, shape
         summary = summarise(result, overlaps, *about, relaxations=relaxations)
         if method == "direct" or run.driven_by_mean or not is_bulk or summary.verdict != "ok":
             return summary
-        width = overlaps._thermal_share * np.sqrt(result.variance.mean())
+        width = overlaps.thermal_share * np.sqrt(result.variance.mean())
         squares = summary.sampling_error**2 + np.nan_to_num(summary.model_error) ** 2
         doubts = judge_average(run, n_atoms or 0, order, width, np.sqrt(np.mean(squares)))
         return replace(summary, verdict=verdict_of(doubts), reasons=full_reasons(summary) + doubts)
@@ -220,9 +220,9 @@ def add_distances(
     if not n_atoms or run.n_members < 2:
         return result
     distances = compute_distances(result.sigma_h, n_atoms)
-    if is_exact(result) or run._is_linear or n_atoms < FEWEST_ATOMS or is_spread_static(result):
+    if is_exact(result) or run.is_linear or n_atoms < FEWEST_ATOMS or is_spread_static(result):
         return replace(result, distances=distances)
-    reweighted = np.where(np.isin(range(run.n_members), run._own_runs), 0.0, distances)
+    reweighted = np.where(np.isin(range(run.n_members), run.own_runs), 0.0, distances)
     doubts = judge_distances(reweighted, RUN_FAR_MEMBERS, names=names)
     reasons = [*doubts, *(x for x in full_reasons(result) if kind_of(x) != Kind.FAR_MEMBERS)]
     verdict = verdict_of(doubts, result.verdict)
@@ -301,7 +301,7 @@ def summarise(
     is_judged = _select_judged(overlap, method)
     sigma_h = np.where(is_judged, overlap.sigma_h, 0.0)
     higher, of_higher = np.where(is_judged[:, None], result.higher, 0.0).swapaxes(0, 1)
-    if overlap._is_linear:  # a shift that all members share is no part of their spread
+    if overlap.is_linear:  # a shift that all members share is no part of their spread
         higher = higher - higher.mean(axis=1, keepdims=True)
     # noise is taken out of each component separately
     higher2 = np.maximum(0.0, (higher**2 - of_higher).mean(axis=1))
@@ -326,8 +326,8 @@ def summarise(
     bias2, drift = _estimate_drift(result.trend, n_frames / inefficiency)
     errors = np.sqrt(scatter**2 * result.sampling + bias2)
     notes: list[str] = [OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
-    sigma_a = overlap._thermal_share * float(np.sqrt(result.variance.mean()))
-    harmonic = overlap._harmonic_size, sigma_h, sigma_a
+    sigma_a = overlap.thermal_share * float(np.sqrt(result.variance.mean()))
+    harmonic = overlap.harmonic_size, sigma_h, sigma_a
     shared_order = float(np.sqrt(np.mean(estimate_second_orders(*harmonic) ** 2)))
     evidence = Evidence(
         method=method,
@@ -348,12 +348,12 @@ def summarise(
         drift=drift,
         average=_heaviest(result.heaviest[0], result.sampling_reference),
         members=_heaviest(result.heaviest[1], np.nan_to_num(uncorrected) ** 2),
-        _noise=float(np.sqrt(np.mean(np.square(noise)))),
-        _is_linear=overlap._is_linear,
-        _has_constant_gaps=_has_only_constant_gaps(result, overlap),
-        _advice_on_weights=overlap._advice_on_weights,
-        _nonlinearity=nonlinearity(*harmonic, float(np.sqrt(np.mean(model**2)))),
-        _shared_order=shared_order if overlap._is_driven_by_mean else None,
+        noise=float(np.sqrt(np.mean(np.square(noise)))),
+        is_linear=overlap.is_linear,
+        has_constant_gaps=_has_only_constant_gaps(result, overlap),
+        advice_on_weights=overlap.advice_on_weights,
+        nonlinearity=nonlinearity(*harmonic, float(np.sqrt(np.mean(model**2)))),
+        shared_order=shared_order if overlap.is_driven_by_mean else None,
     )
     verdict, reasons = judge(evidence)
 
@@ -403,8 +403,8 @@ def _select_judged(overlap: Overlap, method: str) -> NDArray[np.bool_]:
 
     If the mean is reweighted too, and `judge_average` does not judge it, all members vouch for it.
     """
-    has_sound_mean = overlap._is_driven_by_mean or (method == "cumulant" and overlap._harmonic_size)
-    return ~np.isin(range(len(overlap.sigma_h)), overlap._own_runs if has_sound_mean else ())
+    has_sound_mean = overlap.is_driven_by_mean or (method == "cumulant" and overlap.harmonic_size)
+    return ~np.isin(range(len(overlap.sigma_h)), overlap.own_runs if has_sound_mean else ())
 
 
 def _has_only_constant_gaps(result: MemberAverages, overlap: Overlap) -> bool:
@@ -412,10 +412,10 @@ def _has_only_constant_gaps(result: MemberAverages, overlap: Overlap) -> bool:
 
     Members with their own values of the observable, such as energies, have a model error by these.
     """
-    if overlap._sigma_gap > overlap._rounding:
+    if overlap.sigma_gap > overlap.rounding:
         return False
     # rounding moves an average by σ_a σ_gap at most
-    of_rounding = np.sqrt(result.variance.mean()) * max(2 * overlap._sigma_gap, _OWN_SHARE)
+    of_rounding = np.sqrt(result.variance.mean()) * max(2 * overlap.sigma_gap, _OWN_SHARE)
     return bool(np.sqrt(np.mean(result.first**2)) < of_rounding)
 
 
@@ -451,7 +451,7 @@ def _with_rare_frames(
     variance = np.where(result.variance > 0, result.variance, 1.0)
     follows = np.minimum(1.0, result.drift**2 / (variance * max(overlap.drift**2, 1e-12)))
     least = variance * (1 + follows * (overlap.excess - 1)) / max(overlap.expected[-1], 1.0)
-    if overlap._is_bounded:
+    if overlap.is_bounded:
         least = np.zeros_like(least)
     if least_error2 is not None:
         least = np.maximum(least, least_error2)

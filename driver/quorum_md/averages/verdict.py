@@ -81,14 +81,14 @@ class Evidence:
     average: Heaviest = Heaviest()  # frame that contributes most to the sampling error
     members: Heaviest = Heaviest()  # the same for the differences between the members' averages
 
-    _nonlinearity: float = np.inf  # below 1 if higher orders are small; see `distance`
+    nonlinearity: float = np.inf  # below 1 if higher orders are small; see `distance`
 
-    _is_linear: bool = False  # see `Overlap`
-    _has_constant_gaps: bool = False  # nothing but such gaps could set the members' averages apart
-    _advice_on_weights: str = CLOSER
-    _noise: float = np.inf  # sampling noise of the differences between the members' averages
-    # the second order on which `_nonlinearity` rests; None unless the members' mean drove the run
-    _shared_order: float | None = None
+    is_linear: bool = False  # see `Overlap`
+    has_constant_gaps: bool = False  # nothing but such gaps could set the members' averages apart
+    advice_on_weights: str = CLOSER
+    noise: float = np.inf  # sampling noise of the differences between the members' averages
+    # the second order on which `nonlinearity` rests; None unless the members' mean drove the run
+    shared_order: float | None = None
 
     def ratio(self, order: Order) -> float:
         """Size of a higher order over that of the first."""
@@ -100,7 +100,7 @@ def judge(e: Evidence) -> tuple[str, list[str]]:
     reweighting = expansion(e) if e.method == "cumulant" else _direct(e)
     length, weights = _run_length(e), _weights(e)
     one_frame = None if length or weights else _one_frame(e, reweighting is not None)
-    gaps = _CONSTANT_GAPS if e._has_constant_gaps else None
+    gaps = _CONSTANT_GAPS if e.has_constant_gaps else None
     if one_frame:  # it may cause all other doubts
         return _verdict(one_frame.but(level=reweighting.level) if reweighting else one_frame, gaps)
     return _verdict(_disagreement(e) or length or _drift(e), weights, reweighting, gaps)
@@ -187,7 +187,7 @@ def _drift(e: Evidence) -> Reason | None:
 def _one_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None:
     sums = [(e.average, "the sampling error")]
     # The differences are products of fluctuations, so one frame often makes most of their noise.
-    matters = fails_to_reweight or e._noise > _HARMLESS_NOISE * e.sampling
+    matters = fails_to_reweight or e.noise > _HARMLESS_NOISE * e.sampling
     if matters or e.members.share > _SPOILT:
         sums.append((e.members, "what members differ by"))
     for frame, quantity in sums:
@@ -228,7 +228,7 @@ def _weights(e: Evidence) -> Reason | None:
         Kind.FEW_WEIGHTED_FRAMES,
         f"the weights of the frames leave {independent:.1f} independent ones (limit "
         f"{WEIGHTED_DOUBTFUL:.0f})",
-        e._advice_on_weights,
+        e.advice_on_weights,
         level="invalid" if independent < EFFECTIVE_INVALID else "doubtful",
     )
 
@@ -246,20 +246,20 @@ def expansion(e: Evidence) -> Reason | None:
     largest = max(significant, key=lambda order: order.size, default=None)
     # Only the spread must hold: the value of a single linear member is no prediction, and members
     # share most of the second order of a uniform phase, unless the run refutes its estimate.
-    shared = e._shared_order
+    shared = e.shared_order
     is_shared = shared is not None and all(x.size <= shared + 2 * x.noise for x in significant)
-    is_harmless = e._is_linear or (e._nonlinearity < 1 and is_shared)
+    is_harmless = e.is_linear or (e.nonlinearity < 1 and is_shared)
     limit = ADDS_A_QUARTER if is_harmless else SECOND_TO_FIRST_DOUBTFUL
     if largest and e.ratio(largest) > limit:
-        is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e._is_linear
+        is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e.is_linear
         return Reason(
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
             f"the first (limit {100 * limit:.0f} %), {spread}",
-            _MORE_DATA if e._is_linear else f"{_OWN_RUNS}, or {_MORE_DATA}",
+            _MORE_DATA if e.is_linear else f"{_OWN_RUNS}, or {_MORE_DATA}",
             level="invalid" if is_invalid else "doubtful",
         )
-    if e._nonlinearity < 1 or e._is_linear:
+    if e.nonlinearity < 1 or e.is_linear:
         return None
     for order in e.higher[:2]:  # the last, third order of all of h, is always noisy
         if order.noise > max(0.5 * e.first, e.sampling) and least < EFFECTIVE_DOUBTFUL:

@@ -33,8 +33,8 @@ def run_on_all(
     debug: bool,
     work: Callable[[Any], int],
     *,
-    _keeps_gpus: bool = False,
-    _has_script: bool = True,
+    keeps_gpus: bool = False,
+    has_script: bool = True,
 ) -> int:
     """Call `work(world)` on all ranks, with the MPI communicator of the job.
 
@@ -43,7 +43,7 @@ def run_on_all(
     Args:
         command: name of the command, for errors.
         debug: print tracebacks.
-        _keeps_gpus: every rank sees all GPUs, as the input names one of them by its number.
+        keeps_gpus: every rank sees all GPUs, as the input names one of them by its number.
         _has_script: LAMMPS may get commands of the user, which may need other packages' plugins.
 
     Returns:
@@ -57,13 +57,13 @@ def run_on_all(
         os.environ.setdefault("MPIR_CVAR_DEVICE_COLLECTIVES", "none")
     local_ranks = [int(os.environ[name]) for name in _LOCAL_RANK if name in os.environ]
     # before MPI starts: if it supports GPUs, it looks for them then. A lone process keeps them all
-    if local_ranks and (local_ranks[0] or count_started_ranks() > 1) and not _keeps_gpus:
+    if local_ranks and (local_ranks[0] or count_started_ranks() > 1) and not keeps_gpus:
         choose_gpu(local_ranks[0])
     try:
         import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
         from mpi4py import MPI  # before LAMMPS, so that it uses the same library
 
-        with nullcontext() if _has_script else _hide_other_plugins():
+        with nullcontext() if has_script else _hide_other_plugins():
             import lammps  # noqa: F401
     except (ImportError, RuntimeError) as error:  # the second if mpi4py finds no MPI library
         fact = str(error).partition("\n")[0]
@@ -76,7 +76,7 @@ def run_on_all(
         )
     try:
         machine = world.Split_type(MPI.COMM_TYPE_SHARED)  # ranks of this machine
-        if not (local_ranks or _keeps_gpus) and (machine.rank or machine.size > 1):
+        if not (local_ranks or keeps_gpus) and (machine.rank or machine.size > 1):
             choose_gpu(machine.rank)
         if machine.size > 1:
             cores = machine.allgather(list_cores())

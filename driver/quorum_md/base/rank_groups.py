@@ -126,11 +126,11 @@ class Groups:
         same_files(world, files)
         self.layouts = lay_out(file, world, most_ranks)
         self._communicators: dict[int, Any] = {}  # by the ranks of a job
-        self._regroup(min(self.layouts))
+        self.regroup(min(self.layouts))
         with writing(file.folder, f"give another [output] folder in {file.path}"):
             file.folder.mkdir(parents=True, exist_ok=True)
 
-    def _regroup(self, ranks_per_job: int) -> None:
+    def regroup(self, ranks_per_job: int) -> None:
         """Take one of the layouts; all ranks call this."""
         groups = self.layouts[ranks_per_job]
         world = self.world
@@ -142,18 +142,18 @@ class Groups:
         self.group = self._communicators[ranks_per_job]
         self.root = self.group.rank == 0
 
-    def _share(self, jobs: Sequence[Job], run: Callable[[Job], bool]) -> bool:
+    def share(self, jobs: Sequence[Job], run: Callable[[Job], bool]) -> bool:
         """Deal jobs out in turns and run them; False on all ranks if one of them was stopped."""
         is_left_over = self.number == self.n_groups
-        return self._run_own(() if is_left_over else jobs[self.number :: self.n_groups], run)
+        return self.run_own(() if is_left_over else jobs[self.number :: self.n_groups], run)
 
-    def _run_own(self, jobs: Sequence[Job], run: Callable[[Job], bool]) -> bool:
+    def run_own(self, jobs: Sequence[Job], run: Callable[[Job], bool]) -> bool:
         """Run the jobs of this group and wait for the others; False on all if one was stopped."""
         finished = all(run(job) for job in jobs)
         wait_for_all(self.world)
         return bool(self.world.allreduce(int(not finished)) == 0)
 
-    def _must_stop(self, since: float) -> bool:
+    def must_stop(self, since: float) -> bool:
         """True after a signal, or if only the time for a checkpoint is left.
 
         `since` is when the last stretch of dynamics began, by time.monotonic.

@@ -236,16 +236,16 @@ class PlainText(Restorable):
 
     def __post_init__(self, _sentences: Sentences = ()) -> None:
         vars(self)["_sentences"] = _sentences
-        self._make_plain()
+        self.make_plain()
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         super().__setstate__(state)
-        self._make_plain()  # pickles of 0.3.0 have the full sentences in the fields
+        self.make_plain()  # pickles of 0.3.0 have the full sentences in the fields
 
-    def _derive_fields(self) -> None:
+    def derive_fields(self) -> None:
         self.__post_init__(vars(self).get("_sentences", ()))
 
-    def _make_plain(self) -> None:
+    def make_plain(self) -> None:
         """Move the full sentences out of the fields; needed again after a change in place."""
         state = vars(self)
         kept = []

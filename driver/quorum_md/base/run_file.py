@@ -50,7 +50,7 @@ class InputFile(typing.Generic[T]):
     path: str
     settings: T
     root: Path
-    _names: Mapping[Key, Key] = dataclasses.field(default_factory=dict, repr=False, compare=False)
+    names: Mapping[Key, Key] = dataclasses.field(default_factory=dict, repr=False, compare=False)
 
     @property
     def folder(self) -> Path:
@@ -63,13 +63,13 @@ class InputFile(typing.Generic[T]):
 
     def error(self, table: str, text: str) -> QuorumError:
         """An error about a table of this file, or about the key that is the subject of `text`."""
-        return _error(self.path, self._names, table, text)
+        return _error(self.path, self.names, table, text)
 
-    def _title_of(self, table: str, key: str) -> str:
+    def title_of(self, table: str, key: str) -> str:
         """The table in which this file has a key of its settings, or would have it: "[run]"."""
-        return name_of(self._names, table, key)[0]
+        return name_of(self.names, table, key)[0]
 
-    def _warn_if_given(self, table: str, keys: Iterable[str], why: str) -> None:
+    def warn_if_given(self, table: str, keys: Iterable[str], why: str) -> None:
         """Warn of keys that have no effect, unless they have their default.
 
         Released run files may have them, and must keep working.

@@ -228,10 +228,10 @@ class NumberRows:
 
     def __init__(self, path: PathLike, meaning: str, width: int = 0) -> None:
         self._path, self._meaning, self._width = path, meaning, width
-        self._values = array("d")
+        self.values = array("d")
 
     def __len__(self) -> int:
-        return len(self._values) // (self._width or 1)
+        return len(self.values) // (self._width or 1)
 
     def add(self, row: str, line: int) -> None:
         """Add the row that stands in a line; raises `QuorumError` if it is invalid."""
@@ -257,7 +257,7 @@ class NumberRows:
         if not words or len(words) != self._width or "_" in row or not row.isascii():
             return False
         try:
-            self._values.extend([*map(float, words)])
+            self.values.extend([*map(float, words)])
         except ValueError:
             return False
         return True
@@ -267,15 +267,15 @@ class NumberRows:
         self._width = self._width or len(text[: text.find("\n")].split())
         with suppress(ValueError):
             if self._width and len(block := _numbers(text, self._width)):
-                self._values.frombytes(block.tobytes())
+                self.values.frombytes(block.tobytes())
                 return True
         return False
 
     def finish(self) -> Array:
         """All rows, shape (n, width); raises `QuorumError` if there are none."""
-        if not self._values:
+        if not self.values:
             raise QuorumError(f"{self._path}: holds no rows of numbers")
-        return np.frombuffer(self._values).reshape(-1, self._width)
+        return np.frombuffer(self.values).reshape(-1, self._width)
 
 
 def _numbers(text: str, width: int) -> Array:

@@ -136,17 +136,17 @@ def _warn_of_inconsistency(potential: Potential, atoms: Atoms, is_virial_off: bo
 
 
 def _description(potential: Potential, checked: dict[str, Any]) -> str:
-    """Rows that say what a model is, and what `_differences` found if it is in ``checked``."""
+    """Rows that say what a model is, and what `differences` found if it is in ``checked``."""
     rows = {
         "SHA-256": potential.digest,
         "species": " ".join(potential.species) or "not stated",
         "members": potential.n_members,
     }
-    if potential._files[1:]:
-        rows["files"] = " ".join(map(os.path.relpath, potential._files))
+    if potential.files[1:]:
+        rows["files"] = " ".join(map(os.path.relpath, potential.files))
     if math.isfinite(potential.interaction_range_A):
         rows["interaction range"] = f"{potential.interaction_range_A:g} Å"
-    if (charges_e := potential._charges_e) is not None:
+    if (charges_e := potential.charges_e) is not None:
         charges = (f"{x} {charges_e[atomic_numbers[x]]:+.6g}" for x in potential.species)
         rows["charges"] = f"{', '.join(charges)} e, with Ewald's sum"
     if (path := getattr(potential, "path", None)) and (targets := targets_in(notes_in(path))):

@@ -56,5 +56,5 @@ def _lines(row: Combination, several: bool) -> list[str]:
     if np.ndim(result.mean):
         shown = parts if len(parts) <= _MOST_PARTS else ()
         lines = [f"{title}: {result}" + ("" if shown else "; write them with --json")]
-        lines += [f"  {name} = {result.part(name)._with_errors()}" for name in shown]
+        lines += [f"  {name} = {result.part(name).with_errors()}" for name in shown]
     return lines + [_WRAP.fill(f"  {reason}") for reason in result.reasons]

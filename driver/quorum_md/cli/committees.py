@@ -159,7 +159,7 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
             options["formal_charges"] = {name: float(charge) for name, charge in pairs}
         fit = fit_tensor(frames, args.property, args.kind, **options)
     save(fit.model, out)
-    print(fit._labels)
+    print(fit.labels)
     fraction = float(np.sqrt((fit.errors**2).mean() / max((fit.size**2).mean(), 1e-300)))
     percent = f"{100 * fraction:.2g}" if fraction < 0.1 else f"{100 * fraction:.0f}"
     print(
@@ -187,7 +187,7 @@ def run_import(args: argparse.Namespace) -> None:
         member = single_member(paths[0], args.member, scale)
         metadata = member.metadata()
         committee = MetatomicPotential(paths[0])
-        metadata.extra = metadata.extra | as_metadata(committee._data_range, 0.0)
+        metadata.extra = metadata.extra | as_metadata(committee.data_range, 0.0)
         save(member, out)
         column = f"c_members[{args.member + 1}]"
         print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")

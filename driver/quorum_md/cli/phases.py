@@ -76,11 +76,11 @@ def run_from_dft(args: argparse.Namespace) -> int:
     lines, is_lacking = report.lines(loop, verified, args.plot)
     diagram = report.make_diagram(loop, verified)
     write_anchored_tables(verified.compared, loop.file.folder)
-    numbers = args.json and report.numbers(loop, verified) | diagram._pack(args.json)
+    numbers = args.json and report.numbers(loop, verified) | diagram.pack(args.json)
     if not write_report(args.json, numbers):
         print(*([] if args.analyse else [""]), *lines, sep="\n", flush=True)
     if args.plot is not None:
-        diagram._shown.plot(args.plot, **collect_view_options(args))
+        diagram.shown.plot(args.plot, **collect_view_options(args))
     if asks_for_page(args):
         write_page(args, verified_phases_page(loop, verified))
     return code or int(is_lacking)
@@ -154,8 +154,8 @@ def run_phases(args: argparse.Namespace) -> int:
         "phases",
         args.debug,
         task,
-        _keeps_gpus=names_one_gpu(path),
-        _has_script=not has_only_model(path),
+        keeps_gpus=names_one_gpu(path),
+        has_script=not has_only_model(path),
     )
 
 
@@ -171,20 +171,20 @@ def _keep_so_far(args: argparse.Namespace, runs: FittedDiagram) -> None:
     with suppress(QuorumError), warnings.catch_warnings(action="ignore"):
         write_results(runs, is_running=True, figure=args.plot)
         if args.plot is not None:
-            Diagram(runs)._shown.plot(args.plot, **collect_view_options(args))
+            Diagram(runs).shown.plot(args.plot, **collect_view_options(args))
 
 
 def _show(args: argparse.Namespace) -> int:
     diagram = analyse(args.input)
-    runs = diagram._fitted
+    runs = diagram.fitted
     check_view(View.from_options(**collect_view_options(args)), runs.domain)
     write_tables(runs, runs.system.file.folder)
     write_anchored_tables(runs, runs.system.file.folder)
     text = write_results(runs, figure=args.plot)
-    if not (args.json and write_report(args.json, numbers(runs) | diagram._pack(args.json))):
+    if not (args.json and write_report(args.json, numbers(runs) | diagram.pack(args.json))):
         print(text, flush=True)
     if args.plot is not None and diagram.phases:
-        diagram._shown.plot(args.plot, **collect_view_options(args))
+        diagram.shown.plot(args.plot, **collect_view_options(args))
     elif args.plot is not None:
         warn(f"{args.plot}: is not drawn, as no phase has a free energy")
     if asks_for_page(args):

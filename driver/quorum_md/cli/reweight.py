@@ -207,10 +207,10 @@ def _plot_diagram(args: argparse.Namespace) -> None:
         if getattr(args, key):
             raise QuorumError(f"--{key.replace('_', '-')}: is not for a diagram; leave it out")
     diagram = Diagram.load(args.files[0])
-    diagram._check_has_phases(args.files[0])
+    diagram.check_has_phases(args.files[0])
     view = View.from_options(**collect_view_options(args))
     width_in = args.width and args.width / 25.4
-    figure = make_figure(diagram._shown._equilibria, width_in, view, args.legend)
+    figure = make_figure(diagram.shown.equilibria, width_in, view, args.legend)
     if args.title:
         figure.axes[0].set_title("", loc="left")
     if args.title != "none":
@@ -233,8 +233,8 @@ def _read_diagrams(args: argparse.Namespace) -> dict[str, dict[str, Any]]:
         )
     for file, content in contents.items():
         if "diagram" in content:  # early releases wrote only the numbers
-            shown = Diagram.load(file)._shown
-            content["transitions"] = as_json(collect_transitions(shown._equilibria))
+            shown = Diagram.load(file).shown
+            content["transitions"] = as_json(collect_transitions(shown.equilibria))
     return contents
 
 
@@ -270,7 +270,7 @@ def run_plot(args: argparse.Namespace) -> None:
     averages = series.read_series(args.files, *choices, reports, args.part, args.per_molecule)
     words: dict[str, Any] = {"labels": args.ylabel, "title": args.title, "place": args.legend}
     width = None if args.width is None else args.width / 25.4
-    by_pressure = args.against == "T / K" and any(x._by_pressure for x in averages.values())
+    by_pressure = args.against == "T / K" and any(x.by_pressure for x in averages.values())
     against = "P / GPa" if by_pressure else args.against
     save(draw.figure(averages, against, width=width, **words), args.plot)
     table.write(series.as_text(averages, against))

@@ -65,7 +65,7 @@ def run_client(args: argparse.Namespace) -> int:
     named = with_digests({model.potential.digest: args.model})
     log(f"{named}: {model.potential.n_members} members, {model.n_atoms} atoms")
     model.warm_up()  # the <timeout> of i-PI counts from the first structure
-    client = Client(model._serve, log)
+    client = Client(model.serve, log)
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, client.stop)
     client.run(address, args.wait, args.reconnect)
@@ -120,7 +120,7 @@ def run_remd(args: argparse.Namespace) -> int:
         print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
         print(loaded)
     else:
-        return run_on_all("remd", args.debug, work, _keeps_gpus=names_one_gpu(path))
+        return run_on_all("remd", args.debug, work, keeps_gpus=names_one_gpu(path))
     return 0
 
 
@@ -201,4 +201,4 @@ def run_pin(args: argparse.Namespace) -> int:
     if args.list or args.check:
         return look()
     task = look if args.plan else work
-    return run_on_all("pin", args.debug, task, _keeps_gpus=names_one_gpu(path))
+    return run_on_all("pin", args.debug, task, keeps_gpus=names_one_gpu(path))

@@ -238,9 +238,7 @@ def _facts(section: Section, default: bool) -> list[str]:
         text = f"{first.n_members} members: the model error is itself known to {error:.0f} %"
         lines.append(Detail(text))
     for observable, result in results:
-        lines += [
-            Detail(x) if x in observable._details else x for x in observable.note.splitlines()
-        ]
+        lines += [Detail(x) if x in observable.details else x for x in observable.note.splitlines()]
         for note in full_sentences(result, result.notes):
             text = f"{observable.name}: {note}"
             lines.append(Detail(text) if isinstance(note, Detail) else text)

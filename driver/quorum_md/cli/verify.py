@@ -61,11 +61,11 @@ def run_verify(args: argparse.Namespace) -> int:
         return STOPPED
     if args.plot is not None:
         save(figure(verification), args.plot)
-    packed = verification.diagram._pack(args.json) if verification.diagram and args.json else {}
+    packed = verification.diagram.pack(args.json) if verification.diagram and args.json else {}
     if not write_report(args.json, verification.report() | packed):
         print(*table_of(verification), sep="\n")
         for line in (
-            format_experiment(verification.diagram._equilibria) if verification.diagram else ()
+            format_experiment(verification.diagram.equilibria) if verification.diagram else ()
         ):
             print(line)
     if asks_for_page(args):

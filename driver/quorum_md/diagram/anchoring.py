@@ -100,8 +100,8 @@ def list_matches(
 
 def _get_nominal_fraction(point: Transition) -> float:
     """Return x of a melting point; for a compound with a range, that of its formula."""
-    ideal = (x.stoichiometry for x, _ in point._balance.parts if x.stoichiometry is not None)
-    x = float(point._state[FRACTION])
+    ideal = (x.stoichiometry for x, _ in point.balance.parts if x.stoichiometry is not None)
+    x = float(point.state[FRACTION])
     return float(next(ideal, x)) if 0 < x < 1 else x
 
 
@@ -335,7 +335,7 @@ def _fit_excess(
         phases = [*complete(_add_terms(melt, [probe], None)).values()]
         points = Binary(melt.domain, phases, Origin(), is_rough=True).find_invariant_points()
         own = [_find_target(x, points, melt.name) for x in targets]
-        responses = [point._balance for point in own]
+        responses = [point.balance for point in own]
         gains = -np.linalg.pinv(np.vstack([x.error_rows[source] for x in responses]))
         misses_K = [point.mean - x.temperature_K for point, x in zip(own, targets, strict=True)]
         step_eV = gains @ misses_K

@@ -48,27 +48,27 @@ class Diagram:
     include the `corrections`. `print` shows them as tables.
     """
 
-    def __init__(self, _equilibria: Equilibria, _remarks: Remarks = _NO_REMARKS) -> None:
-        self._equilibria = _equilibria
-        self._remarks = _remarks
+    def __init__(self, equilibria: Equilibria, remarks: Remarks = _NO_REMARKS) -> None:
+        self.equilibria = equilibria
+        self.remarks = remarks
 
-    def _get_remarks(self) -> Remarks:
-        return self._remarks
+    def get_remarks(self) -> Remarks:
+        return self.remarks
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Diagram, (self._equilibria, self._get_remarks())
+        return Diagram, (self.equilibria, self.get_remarks())
 
     # --- Results ----------------------------------------------------------------------------------
 
     @property
     def phases(self) -> tuple[str, ...]:
         """Names of the phases that have a free energy; last those that another phase includes."""
-        return (*self._equilibria.phases, *self._equilibria.hosts)
+        return (*self.equilibria.phases, *self.equilibria.hosts)
 
     @property
     def temperatures_K(self) -> tuple[float, float]:
         """The lowest and the highest temperature."""
-        return self._equilibria.domain.temperatures_K
+        return self.equilibria.domain.temperatures_K
 
     @property
     def transitions(self) -> list[Transition]:
@@ -78,12 +78,12 @@ class Diagram:
         are the invariant points and the transitions of the pure elements. A transition that the
         correction to DFT has moved out of the range is kept.
         """
-        return self._equilibria.transitions
+        return self.equilibria.transitions
 
     @property
     def triple_points(self) -> list[TriplePoint]:
         """The stable triple points in the ranges of temperature and pressure."""
-        return self._equilibria.triple_points
+        return self.equilibria.triple_points
 
     @property
     def melting_ranges(self) -> list[MeltingRange]:
@@ -91,17 +91,17 @@ class Diagram:
 
         The list is empty without `melting_range = true` in [goal], and after `without`.
         """
-        return self._equilibria.melting_ranges
+        return self.equilibria.melting_ranges
 
     @property
     def metastable_phases(self) -> list[MetastablePhase]:
         """The phases that are stable nowhere in a T–x diagram, and their distance from the hull."""
-        return self._equilibria.metastable_phases
+        return self.equilibria.metastable_phases
 
     @property
     def unknown_fields(self) -> list[UnknownField]:
         """The parts of a T–x diagram whose stable phases are not known, each with a remedy."""
-        return self._equilibria.unknown_fields
+        return self.equilibria.unknown_fields
 
     @property
     def comparisons(self) -> list[Comparison]:
@@ -109,17 +109,17 @@ class Diagram:
 
         The package chemicals adds measured values at ambient pressure, if it is installed.
         """
-        return compare_with_experiment(self._equilibria)
+        return compare_with_experiment(self.equilibria)
 
     @property
     def notes(self) -> list[str]:
         """Remarks on the results that change no verdict."""
-        return [*map(str, self._get_remarks().notes)]
+        return [*map(str, self.get_remarks().notes)]
 
     @property
     def shortfalls(self) -> list[str]:
         """Sentences on what was asked for and not reached; `quorum phases` then exits with 1."""
-        return [*map(str, self._get_remarks().shortfalls)]
+        return [*map(str, self.get_remarks().shortfalls)]
 
     def tie_lines(self, temperature_K: float) -> list[TieLine]:
         """Return the pairs of phases of a T–x diagram that are in equilibrium.
@@ -127,7 +127,7 @@ class Diagram:
         Args:
             temperature_K: a temperature within the range.
         """
-        return self._equilibria.tie_lines(temperature_K)
+        return self.equilibria.tie_lines(temperature_K)
 
     def ordering_temperature(self, phase: str, fraction: float) -> Transition:
         """Return the temperature below which a crystal orders continuously, as B2 does from bcc.
@@ -136,7 +136,7 @@ class Diagram:
             phase: the name of the ordered phase.
             fraction: x, the fraction of the second element.
         """
-        return self._equilibria.ordering_temperature(phase, fraction)
+        return self.equilibria.ordering_temperature(phase, fraction)
 
     def free_energy(
         self, phase: str, temperature_K: Any, pressure_GPa: Any = None, fraction: Any = None
@@ -152,7 +152,7 @@ class Diagram:
             pressure_GPa: the same; needed if the diagram has a range of pressures.
             fraction: the same, of the second element; needed for a solution.
         """
-        return self._equilibria.free_energy(phase, temperature_K, pressure_GPa, fraction)
+        return self.equilibria.free_energy(phase, temperature_K, pressure_GPa, fraction)
 
     def gibbs(
         self, phase: str, temperature_K: Any, pressure_GPa: Any = None, fraction: Any = None
@@ -162,7 +162,7 @@ class Diagram:
         Raises:
             QuorumError: the diagram is of a fixed volume.
         """
-        if self._equilibria.domain.has_fixed_volume:
+        if self.equilibria.domain.has_fixed_volume:
             raise QuorumError("gibbs: the volume is fixed, so the diagram has F; call free_energy")
         return self.free_energy(phase, temperature_K, pressure_GPa, fraction)
 
@@ -180,7 +180,7 @@ class Diagram:
             first, second: two of the `phases`, of one composition.
             temperature_K, pressure_GPa, fraction: as in `free_energy`.
         """
-        return self._equilibria.difference(first, second, temperature_K, pressure_GPa, fraction)
+        return self.equilibria.difference(first, second, temperature_K, pressure_GPa, fraction)
 
     def vacancy(self, phase: str, temperature_K: Any, pressure_GPa: Any = None) -> Result:
         """Return the free energy of formation G_f of a vacancy in eV.
@@ -191,14 +191,14 @@ class Diagram:
             phase: a crystal that has `vacancy = true`.
             temperature_K, pressure_GPa: as in `free_energy`.
         """
-        return self._equilibria.vacancy(phase, temperature_K, pressure_GPa)
+        return self.equilibria.vacancy(phase, temperature_K, pressure_GPa)
 
     # --- Corrections ------------------------------------------------------------------------------
 
     @property
     def corrections(self) -> tuple[str, ...]:
         """Names of the corrections: "nuclei", "dft" for the reference method, and "measured"."""
-        return tuple(correction.name for correction in self._equilibria.corrections)
+        return tuple(correction.name for correction in self.equilibria.corrections)
 
     def anchor(self, measured: Mapping[str, Any] | None = None) -> Diagram:
         """Return the T–x diagram with measured free energies of fusion and the computed mixing.
@@ -212,7 +212,7 @@ class Diagram:
         Raises:
             QuorumError: no T–x diagram, no target, or an entry that does not fit the diagram.
         """
-        diagram = self._equilibria
+        diagram = self.equilibria
         if not diagram.binary:
             raise QuorumError("anchor: needs a T–x diagram; for a melting point see `comparisons`")
         if measured is not None:
@@ -225,9 +225,9 @@ class Diagram:
         return Diagram(diagram.anchored, Remarks(shortfalls=tuple(list_missed_targets(diagram))))
 
     @property
-    def _shown(self) -> Diagram:
+    def shown(self) -> Diagram:
         """The diagram that commands draw: the anchored one, if there is one."""
-        return self.anchor() if self._equilibria.anchored else self
+        return self.anchor() if self.equilibria.anchored else self
 
     def without(self, correction: str) -> Diagram:
         """Return the diagram without a correction, and without the `notes` and `shortfalls`.
@@ -236,8 +236,8 @@ class Diagram:
             correction: one of the `corrections`. Without "dft" it is the diagram of the committee,
                 with its model errors.
         """
-        remarks = Remarks(source=self._get_remarks().source)
-        return Diagram(self._equilibria.remove_correction(correction), remarks)
+        remarks = Remarks(source=self.get_remarks().source)
+        return Diagram(self.equilibria.remove_correction(correction), remarks)
 
     # --- Files and figures ------------------------------------------------------------------------
 
@@ -260,15 +260,15 @@ class Diagram:
         Args:
             path: the file. As in all methods that write, it may replace only one of its kind.
         """
-        self._check_has_phases(path)
+        self.check_has_phases(path)
         remarks = {"notes": self.notes, "shortfalls": self.shortfalls}
-        numbers = collect_numbers(self._equilibria) | collect_experiment(self._equilibria)
-        content = as_json(numbers | remarks | self._pack(path))
+        numbers = collect_numbers(self.equilibria) | collect_experiment(self.equilibria)
+        content = as_json(numbers | remarks | self.pack(path))
         ReportFile(path).write(json.dumps(content, indent=1, ensure_ascii=False) + "\n")
 
-    def _pack(self, path: PathLike) -> dict[str, Any]:
+    def pack(self, path: PathLike) -> dict[str, Any]:
         """Return the entry that lets `load` read the JSON file `path`."""
-        return pack_diagram(self._equilibria.data, self._get_remarks(), path)
+        return pack_diagram(self.equilibria.data, self.get_remarks(), path)
 
     def to_csv(self, path: PathLike) -> None:
         """Write the free energies of all phases and members on a grid, with their errors.
@@ -276,8 +276,8 @@ class Diagram:
         Args:
             path: the file.
         """
-        self._check_has_phases(path)
-        CsvFile(path).write(format_csv(self._equilibria))
+        self.check_has_phases(path)
+        CsvFile(path).write(format_csv(self.equilibria))
 
     def to_tdb(self, path: PathLike) -> None:
         """Write the free energies as a CALPHAD database, for pycalphad and other programs.
@@ -288,8 +288,8 @@ class Diagram:
         Raises:
             QuorumError: the diagram is not of a range of temperatures at one pressure.
         """
-        self._check_has_phases(path)
-        TdbFile(path).write(format_tdb(self._equilibria))
+        self.check_has_phases(path)
+        TdbFile(path).write(format_tdb(self.equilibria))
 
     def plot(
         self,
@@ -312,7 +312,7 @@ class Diagram:
                 such as "T_K" and "x_Ag". An assessed database ends in .tdb, and needs pycalphad.
         """
         view = View.from_options(celsius, weight_percent, overlay)
-        self._check_has_phases("plot")
+        self.check_has_phases("plot")
         figures.check_matplotlib("plot")
         if filename is not None:
             if ax is not None:
@@ -321,43 +321,43 @@ class Diagram:
                 )
             figures.check_figure_path(str(filename))
             with figures.style():
-                figure = make_figure(self._equilibria, view=view)
+                figure = make_figure(self.equilibria, view=view)
                 figures.save(figure, str(filename))
             return figure.axes[0]
         if ax is not None:
-            draw_diagram(ax, self._equilibria, view)
+            draw_diagram(ax, self.equilibria, view)
             return ax
         from matplotlib import pyplot
 
         figure = pyplot.figure(layout="constrained")
-        fill_figure(figure, self._equilibria, view)
+        fill_figure(figure, self.equilibria, view)
         return figure.axes[0]
 
-    def _check_has_phases(self, subject: object) -> None:
+    def check_has_phases(self, subject: object) -> None:
         if not self.phases:
             raise QuorumError(f"{subject}: no phase has a free energy; see `shortfalls`")
 
     def __str__(self) -> str:
-        tables = format_diagram(self._equilibria, [*self.notes, *self.shortfalls])
-        tables += format_experiment(self._equilibria)
-        tables += format_summary(self._equilibria, self._get_remarks().shortfalls)
+        tables = format_diagram(self.equilibria, [*self.notes, *self.shortfalls])
+        tables += format_experiment(self.equilibria)
+        tables += format_summary(self.equilibria, self.get_remarks().shortfalls)
         return "\n".join([self._describe(), "", *tables])
 
     def __repr__(self) -> str:
         stable = [point for point in self.transitions if point.is_stable]
-        lines = [f"{self._equilibria.name_transition(x)}: {x}" for x in stable[:_MOST_SHOWN]]
+        lines = [f"{self.equilibria.name_transition(x)}: {x}" for x in stable[:_MOST_SHOWN]]
         if len(stable) > _MOST_SHOWN:
             lines.append(f"and {len(stable) - _MOST_SHOWN} more transitions")
         lines += [f"not reached: {sentence}" for sentence in self.shortfalls]
         return "<" + "\n  ".join([self._describe(), *lines]) + ">"
 
     def _describe(self) -> str:
-        domain = self._equilibria.domain
+        domain = self.equilibria.domain
         kelvins, pressures = (" to ".join(f"{x:g}" for x in sorted({*y})) for y in domain.ranges)
         where = "a fixed volume" if domain.has_fixed_volume else f"{pressures} GPa"
         parts = [
-            f"Diagram of {self._equilibria.formula} ({', '.join(self.phases) or 'no phase yet'})",
+            f"Diagram of {self.equilibria.formula} ({', '.join(self.phases) or 'no phase yet'})",
             f"{kelvins} K at {where}",
-            *(f"corrected {x.describe()}" for x in self._equilibria.corrections),
+            *(f"corrected {x.describe()}" for x in self.equilibria.corrections),
         ]
         return ", ".join(parts)

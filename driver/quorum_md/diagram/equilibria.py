@@ -167,7 +167,7 @@ class Equilibria:
     def follow_transition(self, of_model: Transition) -> Transition | None:
         """Return what a transition of `of_model` has become; None for a lost critical point."""
         for point in self.transitions:
-            if point.of_model is not None and point.of_model._balance is of_model._balance:
+            if point.of_model is not None and point.of_model.balance is of_model.balance:
                 return point
         return None if of_model.kind == "critical" else self._corrected.follow_transition(of_model)
 
@@ -213,8 +213,8 @@ class Equilibria:
             return points
         points = [judge_point(point, self.free_energies) for point in points]
         # a point beyond the range has the fractions of the model, which have no errors here
-        in_range = [point._balance for point in self.transitions_in_range]
-        return [add_compositions(x) if x._balance in in_range else x for x in points]
+        in_range = [point.balance for point in self.transitions_in_range]
+        return [add_compositions(x) if x.balance in in_range else x for x in points]
 
     def doubt_by_missing(
         self, result: AnyResult, kelvin: float, fractions: Sequence[float] = ()
@@ -354,7 +354,7 @@ class Equilibria:
         """Return the title of a transition; that of a point on a P–T line has its state."""
         if not self.domain.is_plane:
             return transition.title
-        if transition._axis == TEMPERATURE:
+        if transition.axis == TEMPERATURE:
             return f"{transition.title} at {transition.pressure_GPa:.4g} GPa"
         return f"{transition.title} at {transition.temperature_K:.4g} K"
 

@@ -50,7 +50,7 @@ def list_measurements(diagram: Equilibria) -> list[Measurement]:
     known = [point for x in found for point in list_matches(x, points, melts)]
     for point in (x for x in points if x.is_stable and is_melting(x, melts) and x not in known):
         crystal = computed.phase(point.phases[0])
-        fraction = float(point._state[FRACTION])
+        fraction = float(point.state[FRACTION])
         if crystal.is_solution and 0 < fraction < 1:
             continue
         amounts = {k: float(x) for k, x in crystal.analytic.composition(np.array(fraction)).items()}
@@ -125,7 +125,7 @@ def _compare_invariant(
 
 
 def _get_phases(point: Transition) -> list[FreeEnergy]:
-    by_name = {phase.name: phase for phase, _ in point._balance.parts}
+    by_name = {phase.name: phase for phase, _ in point.balance.parts}
     return [by_name[name] for name in point.phases]
 
 
@@ -140,20 +140,20 @@ def _measure_latent_heat(point: Transition, factor: float, unit: str) -> PlainRe
         enthalpy = Stencil.for_enthalpy(states).times(factor)
         return LinearCombination([(crystal, enthalpy.times(-1)), (melt, enthalpy)])
 
-    heat = combine(point._state)
+    heat = combine(point.state)
     members = np.empty(0)
     shifts, (noise,) = heat.sum_members()
     if len(point.members):
         moves = point.members - point.mean
-        direction = np.eye(3)[point._axis]
-        step = _SLOPE_STEPS[point._axis]
-        above, below = (combine(point._state + x * direction) for x in (step, -step))
+        direction = np.eye(3)[point.axis]
+        step = _SLOPE_STEPS[point.axis]
+        above, below = (combine(point.state + x * direction) for x in (step, -step))
         slope = above.plus(below.times(-1)).times(1 / (2 * step))
         members = heat.value + shifts[:, 0] + slope.value * moves
         if heat.has_links:  # beyond the sampled states, a linked member keeps its latent heat
-            moves = moves.clip(*find_sampled_steps(heat, point._state, point._axis))
+            moves = moves.clip(*find_sampled_steps(heat, point.state, point.axis))
         if heat.has_links or point.n_crossing == len(moves):
-            own = combine(point._state + np.outer(moves, direction))
+            own = combine(point.state + np.outer(moves, direction))
             members = own.value + own.sum_members()[0].diagonal()
         noise = np.hypot(noise, slope.sampling_error[0] * moves.std(ddof=1))
     return from_members(
@@ -169,7 +169,7 @@ def _measure_latent_heat(point: Transition, factor: float, unit: str) -> PlainRe
 
 def measure_expansion(point: Transition) -> PlainResult | None:
     """Return the change of the driving potential's volume on melting, in per cent."""
-    crystal, melt = (_interpolate_log_volume(x, point._state) for x in _get_phases(point))
+    crystal, melt = (_interpolate_log_volume(x, point.state) for x in _get_phases(point))
     if crystal is None or melt is None:
         return None
     ratio = math.exp(melt[0] - crystal[0])

@@ -71,12 +71,12 @@ class Transition(PlainResult):
     timestep_error: float
     n_crossing: int
     is_stable: bool
-    _balance: LinearCombination  # the response of `mean`
+    balance: LinearCombination  # the response of `mean`
     is_t0: bool = False
     compositions: tuple[PlainResult, ...] = ()
     error_budget: Mapping[str, float] = field(default_factory=dict)
     of_model: Transition | None = None
-    _composition_responses: tuple[LinearCombination, ...] = ()
+    composition_responses: tuple[LinearCombination, ...] = ()
     reaction: str = "transition"
     reactants: tuple[int, ...] = ()
     products: tuple[int, ...] = ()
@@ -90,9 +90,9 @@ class Transition(PlainResult):
     @property
     def equation(self) -> str:
         """The reaction on cooling, such as "melt + fcc → bcc"; "" if it has no `reactants`."""
-        return self._format_equation(self.labels)
+        return self.format_equation(self.labels)
 
-    def _format_equation(self, labels: Sequence[str]) -> str:
+    def format_equation(self, labels: Sequence[str]) -> str:
         """Return the `equation` with a label for each of the `phases`."""
         sides = (" + ".join(labels[k] for k in side) for side in (self.reactants, self.products))
         return " → ".join(sides) if self.reactants else ""
@@ -118,18 +118,18 @@ class Transition(PlainResult):
         return title if self.is_stable else f"{title} (metastable)"
 
     @property
-    def _is_target(self) -> bool:
+    def is_target(self) -> bool:
         """True if anchoring has fixed its temperature, so that its error is only rounding."""
-        is_anchored = any(x.name == MEASURED for x in self._balance.parts[0][0].corrections)
+        is_anchored = any(x.name == MEASURED for x in self.balance.parts[0][0].corrections)
         return is_anchored and self.sampling_error < _EXACT_K
 
     @property
-    def _axis(self) -> int:
+    def axis(self) -> int:
         """The axis of the state that `mean` belongs to."""
         return TEMPERATURE if self.unit == "K" else PRESSURE
 
     @property
-    def _state(self) -> Array:
+    def state(self) -> Array:
         """(3,) the state of its first phase."""
         return np.array([self.temperature_K, self.pressure_GPa, (*self.fractions, 0.0)[0]])
 
@@ -140,16 +140,16 @@ class Transition(PlainResult):
         compositions = {"compositions": [result.numbers() for result in self.compositions]}
         return super().numbers() | {key: getattr(self, key) for key in keys.split()} | compositions
 
-    def _with_errors(self) -> str:
-        if self._is_target:
+    def with_errors(self) -> str:
+        if self.is_target:
             return f"{self.mean:.1f} {self.unit} (target)"
         if SINGLE_POINTS not in self.error_budget:
-            return super()._with_errors()
+            return super().with_errors()
         value, error, _ = rounded(self.mean, self.sampling_error, np.nan, 0.0)
         text = f"{value} ± {error} {self.unit}"
         if self.of_model is None:
             return text
-        return f"{text} (uncorrected: {self.of_model._with_errors()})"
+        return f"{text} (uncorrected: {self.of_model.with_errors()})"
 
     def __repr__(self) -> str:
         return f"<Transition {self.title}: {self}>"
@@ -167,7 +167,7 @@ class TriplePoint(Restorable):
     phases: tuple[str, ...]
     temperature: PlainResult
     pressure: PlainResult
-    _responses: Sequence[LinearCombination] = field(repr=False)
+    responses: Sequence[LinearCombination] = field(repr=False)
 
     def numbers(self) -> dict[str, Any]:
         """The point for JSON."""
@@ -189,7 +189,7 @@ class TieLine(Restorable):
     temperature_K: float
     phases: tuple[str, str]
     fractions: tuple[PlainResult, PlainResult]
-    _responses: tuple[LinearCombination, ...] = field(repr=False)
+    responses: tuple[LinearCombination, ...] = field(repr=False)
     labels: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
@@ -216,7 +216,7 @@ class MetastablePhase(Restorable):
     temperature_K: float
     fraction: float
     distance: PlainResult
-    _response: LinearCombination = field(repr=False)
+    response: LinearCombination = field(repr=False)
 
     def numbers(self) -> dict[str, Any]:
         """The phase for JSON."""

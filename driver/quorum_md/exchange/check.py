@@ -55,8 +55,8 @@ def _rehearse_some(file: RemdFile) -> Judgement | QuorumError:
             for s, replica in states.replicas.items():
                 replica.log = Path(folder, "log")
                 restart = Path(folder, RESTART.format(s))
-                replica._begin(lammps.structure, restart, scripts.without_output)
-            judgement = states._rehearse(Path(folder), 0)
+                replica.build_structure(lammps.structure, restart, scripts.without_output)
+            judgement = states.rehearse(Path(folder), 0)
         except QuorumError as error:
             return error
         finally:

@@ -136,11 +136,11 @@ class _PotentialTable:
     device: str = "cpu"  # where the model runs: cpu, cuda, cuda:1, …
 
     def __post_init__(self) -> None:
-        if self._is_given:
+        if self.is_given:
             PotentialTable(**vars(self))  # this checks the keys
 
     @property
-    def _is_given(self) -> bool:
+    def is_given(self) -> bool:
         return any(getattr(self, key.name) != key.default for key in fields(self))
 
 
@@ -326,7 +326,7 @@ def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
 def potential_of(file: RemdFile) -> ForceField | None:
     """The potential of [potential], if that table has one; raises `QuorumError`."""
     own, elements = file.settings.potential, file.settings.lammps.elements
-    if not own._is_given:
+    if not own.is_given:
         return None
     if own.driven_by == "script" and file.settings.lammps.members:
         raise file.error("lammps", Problem(f"would replace {own.model}", "leave it out", "members"))
@@ -435,7 +435,7 @@ class StateScript:
         self.file, self.lines = file, script_lines(file)
         potential = potential_of(file)
         self._of_potential = potential.lines if potential else ()
-        self._values: list[dict[str, str]] = []  # variables of each state
+        self.values: list[dict[str, str]] = []  # variables of each state
         for s, kelvin in enumerate(states.temperatures_K):
             known: dict[str, Any] = {"replica": s, "temperature": kelvin}
             # these stay variables: each run sets its own numbers
@@ -447,17 +447,17 @@ class StateScript:
                 if words[0] == "variable" and len(words) > 3:
                     last = 4 if words[2] == "index" else None
                     values.setdefault(words[1], _fill(" ".join(words[3:last]), values))
-            self._values.append(values)
+            self.values.append(values)
 
     def in_states(self, text: str) -> list[str]:
         """A text with the variables filled in, once for each state."""
-        return [_fill(text, values) for values in self._values]
+        return [_fill(text, values) for values in self.values]
 
     def settings(self, state: int) -> Settings:
         """Settings of LAMMPS after the script has run in a state."""
         settings = Settings()
         for line in self.lines:
-            if words := replace(line, text=_fill(line.text, self._values[state])).words:
+            if words := replace(line, text=_fill(line.text, self.values[state])).words:
                 settings = after(settings, tuple(words), seen_table=False)
         return settings
 
@@ -473,7 +473,7 @@ class StateScript:
         if line in self._of_potential:  # it is written for other commands too, and needs no output
             return
         for name, before in _written(line):
-            if len(set(self.in_states(name))) < len(self._values):
+            if len(set(self.in_states(name))) < len(self.values):
                 yield f"all states would write one file, {name}; put ${{replica}} into its name"
             if words[0] == "fix" and before == "file":
                 yield "the file would begin anew after every checkpoint; write `append` for `file`"
@@ -532,8 +532,8 @@ class StateScript:
         for s, name in enumerate(self.bias_inputs(line)):
             given = PlumedInput(self.file.place(name))
             why = given.needs_kernel
-            if not why and "native" not in line.words and given._takes_kernel():
-                why = f"{given._prefers_kernel} selects the PLUMED kernel without `backend native`"
+            if not why and "native" not in line.words and given.takes_kernel():
+                why = f"{given.prefers_kernel} selects the PLUMED kernel without `backend native`"
             if why:
                 yield f"{why}, but that would take trials of exchange for steps; use other actions"
             for statement in given.statements:

@@ -148,7 +148,7 @@ class LammpsStates:
         self.file, self.world, self.settings = file, world, file.settings
         self.states, lammps = file.settings.states, file.settings.lammps
         seed, n = file.settings.exchange.seed, len(self.states.temperatures_K)
-        title, key = name_of(file._names, "lammps", "ranks_per_replica")
+        title, key = name_of(file.names, "lammps", "ranks_per_replica")
         self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: {title}", key=key)
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
         commands = [line.words for line in script_lines(file)]
@@ -156,7 +156,7 @@ class LammpsStates:
         before = tuple(list_before_box(file))
         before_structure = tuple(x for x in before if x.startswith("atom_modify") and "$" not in x)
         self._is_probed = False
-        self._file_notes: list[str] = []  # on the files of the potential, once it is probed
+        self.file_notes: list[str] = []  # on the files of the potential, once it is probed
         self._dynamic = any(words[:1] == ["group"] and "dynamic" in words for words in commands)
         for s in self.layout.own:
             kelvin = self.states.temperatures_K[s]
@@ -179,14 +179,14 @@ class LammpsStates:
                 members=members_of(lammps.members, commands),
                 columns=self.settings.output.columns,
                 before=before,
-                _potential=potential.text if potential else "",
-                _masses_Da=self.settings.potential.masses_Da,
-                _swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
-                _swap_pairs=_find_swap_pairs(commands),
-                _pair_commands=commands,
-                _scorer=potential.scorer if potential else None,
-                _reserved_variables=VARIABLES,
-                _before_structure=before_structure,
+                potential_commands=potential.text if potential else "",
+                type_masses_Da=self.settings.potential.masses_Da,
+                swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
+                swap_pairs=_find_swap_pairs(commands),
+                pair_commands=commands,
+                scorer=potential.scorer if potential else None,
+                reserved_variables=VARIABLES,
+                before_structure=before_structure,
             )
         self._watches = [ScriptWatch(replica) for replica in self.replicas.values()]
 
@@ -197,7 +197,7 @@ class LammpsStates:
                 replica.log.unlink(missing_ok=True)
             replica.begin(self.settings.lammps.structure, folder / RESTART.format(s))
 
-    def _rehearse(self, checkpoint: Path, attempt: int) -> Judgement | QuorumError:
+    def rehearse(self, checkpoint: Path, attempt: int) -> Judgement | QuorumError:
         """Judge the states of a checkpoint in instances of their own, or return why that failed."""
         last = len(self.states.temperatures_K) - 1
         own = {}
@@ -207,7 +207,7 @@ class LammpsStates:
             own[s] = rehearse(self.file, replica, checkpoint / RESTART.format(s), seeds)
         return self._judge(own, attempt)
 
-    def _judge_built(self, attempt: int) -> Judgement:
+    def judge_built(self, attempt: int) -> Judgement:
         """Judge the instances of the run, whose script does not work without its output."""
         judgement = self._judge({s: observe(x) for s, x in self.replicas.items()}, attempt)
         assert isinstance(judgement, Judgement)
@@ -222,12 +222,12 @@ class LammpsStates:
             result = errors[0] if errors else judge(self.file, found, is_new=not attempt)
         return self.world.bcast(result)
 
-    def _keep_charges(self) -> None:
+    def keep_charges(self) -> None:
         """Let the charges of the built instances stay with their states."""
         for replica in self.replicas.values():
-            replica._keep_charges()
+            replica.keep_charges()
 
-    def _find_changes(self) -> str:
+    def find_changes(self) -> str:
         """Return the parts of a system that the script has changed in the last `build`."""
         changes = self.world.allgather([watch.changes for watch in self._watches])
         return next((x for of_rank in changes for x in of_rank if x), "")
@@ -239,7 +239,7 @@ class LammpsStates:
         probes = StateProbes(self.file, self.world, self.replicas)
         members = probes.find_members(checkpoint / RESTART.format(0), self.world.bcast(n_stored))
         for replica in self.replicas.values():
-            replica._members = members
+            replica.member_parts = members
         self._is_probed = True
         return probes
 
@@ -259,7 +259,7 @@ class LammpsStates:
                 _shift_held_atoms(replica)
         if probes:
             probes.warn_of_failure()
-            self._file_notes = probes.describe_files()
+            self.file_notes = probes.describe_files()
         facts: list[SystemFacts] = self._everywhere(Replica.facts)
         for s, of_state in enumerate(facts):
             for key in ("atoms_of_type", "groups", "n_members", "timestep_fs"):

@@ -32,7 +32,7 @@ class StateProbes:
         self._file = file
         self._world = world
         # without variables, all states have one potential
-        self._replicas = {
+        self.replicas = {
             s: x for s, x in replicas.items() if file.settings.states.variables or not s
         }
         self._failure = ""
@@ -49,7 +49,7 @@ class StateProbes:
         stored = self._world.bcast(self._read() if is_root and n_stored is not None else [])
         restart = self._file.folder / _STRUCTURE if stored else restart
         kept = stored[0].members if stored else n_stored
-        own = {s: self._probe(x, restart, kept) for s, x in self._replicas.items()}
+        own = {s: self._probe(x, restart, kept) for s, x in self.replicas.items()}
         by_state = {s: x for part in self._world.allgather(own) for s, x in part.items()}
         probes = [by_state[s] for s in sorted(by_state)]
         self._failure = next((x for x in probes if isinstance(x, str)), "")
@@ -76,7 +76,7 @@ class StateProbes:
 
     def try_first_state(self, restart: Path) -> None:
         """Give the warnings and refusals that a new run would give, and write nothing."""
-        probe = self._probe(self._replicas[0], restart, None)
+        probe = self._probe(self.replicas[0], restart, None)
         if isinstance(probe, Probe):
             self._warn([replace(probe, committee_warning="")])  # that needs all states
 
@@ -122,12 +122,12 @@ class StateProbes:
         with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
             replica = replace(state, log=Path(folder, "log"), members="")
             try:
-                replica._read_restart(restart, 1)
-                replica._masses_Da = replica._read_masses_Da()
-                replica._run_potential()
-                replica._run_text(text)
-                replica._check(lammps.script)
-                replica._pair_commands = read_echo(replica)
+                replica.read_restart(restart, 1)
+                replica.type_masses_Da = replica.read_masses_Da()
+                replica.run_potential()
+                replica.run_text(text)
+                replica.check(lammps.script)
+                replica.pair_commands = read_echo(replica)
                 _remove_dynamics(replica)
                 return _with_charge_warning(take_probe(replica, lammps.elements, kept), replica)
             except LammpsError as error:
@@ -148,17 +148,17 @@ def is_on_all_ranks(error: QuorumError) -> bool:
 
 def _remove_dynamics(replica: Replica) -> None:
     """Remove the dumps, fixes and computes of a script, which would write rows or add forces."""
-    for name in replica._lmp.available_ids("dump"):
-        replica._do(f"undump {name}")
-    replica._do("run_style verlet")
-    for kind, name, *words in replica._pair_commands[::-1]:
-        is_there = kind in ("fix", "compute") and replica._lmp.has_id(kind, name)
+    for name in replica.lmp.available_ids("dump"):
+        replica.execute(f"undump {name}")
+    replica.execute("run_style verlet")
+    for kind, name, *words in replica.pair_commands[::-1]:
+        is_there = kind in ("fix", "compute") and replica.lmp.has_id(kind, name)
         if is_there and not (kind == "fix" and _NEEDED_FIX.fullmatch(words[1])):
-            replica._do(f"un{kind} {name}")
+            replica.execute(f"un{kind} {name}")
         elif kind == "group" and words[:1] == ["dynamic"]:
-            replica._do(f"group {name} static")
-    replica._keep_lists_whole()
-    replica._do("run 0 post no")  # this discards their data in the restart file
+            replica.execute(f"group {name} static")
+    replica.keep_lists_whole()
+    replica.execute("run 0 post no")  # this discards their data in the restart file
 
 
 def _with_charge_warning(probe: Probe, replica: Replica) -> Probe:

@@ -282,9 +282,9 @@ def write_exchange_records(
     header: JournalHeader,
     rows: JournalRows,
     n_atoms: int | None = None,
-    _biases: StateBiases | None = None,
-    _doubts: tuple[str, ...] = (),
-    _notes: tuple[str, ...] = (),
+    biases: StateBiases | None = None,
+    doubts: tuple[str, ...] = (),
+    notes: tuple[str, ...] = (),
 ) -> None:
     """Write the rows of a journal to an HDF5 record; raises `QuorumError` if that fails.
 
@@ -307,12 +307,12 @@ def write_exchange_records(
     for state, run in enumerate(runs):
         departures = _departures_of(Path(path).parent, header, state)
         departures = up_to(departures, int(run.steps.max(initial=0)))
-        run = replace(run, doubts=_doubts, notes=(*run.notes, *_notes))
+        run = replace(run, doubts=doubts, notes=(*run.notes, *notes))
         runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
-        if _biases:
-            runs[state] = add_window(runs[state], _biases, rows, state)
+        if biases:
+            runs[state] = add_window(runs[state], biases, rows, state)
     # the counts are in the columns already
-    runs = [replace(run, _swaps=None) for run in add_logged_facts(runs, Path(path).parent)]
+    runs = [replace(run, swaps=None) for run in add_logged_facts(runs, Path(path).parent)]
     write_records(path, runs, more)
 
 
@@ -325,7 +325,7 @@ def add_window(run: Run, biases: StateBiases, rows: JournalRows, state: int) -> 
     gains_eV = crossed_eV[:, state] - crossed_eV[:, state, [state]]
     gains_eV[np.isnan(crossed_eV).any(axis=(1, 2))] = np.nan  # all states keep the same attempts
     columns = [*run.table.columns, Column(ENERGY_IN_WINDOWS, "", gains_eV)]
-    return replace(run, table=replace(run.table, columns=columns), _window=state)
+    return replace(run, table=replace(run.table, columns=columns), window=state)
 
 
 def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:

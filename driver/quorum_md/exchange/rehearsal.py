@@ -72,14 +72,14 @@ def judge_ensemble(
 
 def _changes_composition(fix: Fix) -> bool:
     is_semi_grand = dict(pairwise(fix.args)).get("semi-grand") in ON
-    return fix._has_role(Role.SWAPS) and (is_semi_grand or fix.is_bias)
+    return fix.has_role(Role.SWAPS) and (is_semi_grand or fix.is_bias)
 
 
 def _judge_barostats(
     script: Script, label: str, pressure_GPa: float | None, unit_GPa: float
 ) -> Iterator[Reason]:
     """Exchanges take PV for the work, which needs one pressure on all free edges, and no shear."""
-    barostats = [x for x in script.fixes.values() if x._has_role(Role.BAROSTAT)]
+    barostats = [x for x in script.fixes.values() if x.has_role(Role.BAROSTAT)]
     if pressure_GPa is None:
         for fix in barostats:
             yield _refuse(
@@ -111,7 +111,7 @@ def judge_seeds(scripts: Sequence[Script]) -> Iterator[Reason]:
     for fix in (fix for script in scripts for fix in script.fixes.values()):
         if not (seed := _find_seed(fix)):
             continue
-        if (fix.identity, seed) in seen and fix._has_role(Role.SWAPS):
+        if (fix.identity, seed) in seen and fix.has_role(Role.SWAPS):
             fact = f"{fix.name} makes the same trials in several states"
             yield _refuse(fact, "write ${chain_seed}", "doubtful")
         elif (fix.identity, seed) in seen:
@@ -126,7 +126,7 @@ def judge_renewed_seeds(before: Script, after: Script) -> Iterator[Reason]:
     Swaps continue their random numbers from a restart file.
     """
     for name, fix in before.fixes.items():
-        seed = "" if fix._has_role(Role.SWAPS) else _find_seed(fix)
+        seed = "" if fix.has_role(Role.SWAPS) else _find_seed(fix)
         if seed and name in after.fixes and seed == _find_seed(after.fixes[name]):
             fact = f"{fix.name} has the same noise after every checkpoint"
             yield _refuse(fact, "write ${seed}", "doubtful")
@@ -134,10 +134,10 @@ def judge_renewed_seeds(before: Script, after: Script) -> Iterator[Reason]:
 
 def _find_seed(fix: Fix) -> str:
     """Return the seed of a fix, or "" if it draws no random numbers."""
-    place = fix._row.seed
+    place = fix.row.seed
     if fix.style == "quorum/swap":
         place = 2
-    elif fix._has_langevin:
+    elif fix.has_langevin:
         place = fix.args.index("langevin") + 4
     elif fix.style == "press/langevin" and "temp" in fix.args:
         place = fix.args.index("temp") + 3
@@ -198,7 +198,7 @@ def rehearse(
     try:
         with _open_copy(state, restart, seeds[0]) as replica:
             if not replica.step:  # so that a script which resets it is noticed
-                replica._do("reset_timestep 1")
+                replica.execute("reset_timestep 1")
             step = replica.step
             _run_without_output(file, replica)
             found = observe(replica)
@@ -207,10 +207,10 @@ def rehearse(
             if len(seeds) == 1:
                 return found
             plain, moved = (replica.log.with_name(x) for x in ("plain", "moved"))
-            replica._do(f"write_restart {scripts.path_word(plain)}")
-            replica._sort_ids()
-            replica._put(_disturb(replica.configuration(), found.system), 1.0)
-            replica._do(f"write_restart {scripts.path_word(moved)}")
+            replica.execute(f"write_restart {scripts.path_word(plain)}")
+            replica.sort_ids()
+            replica.put(_disturb(replica.configuration(), found.system), 1.0)
+            replica.execute(f"write_restart {scripts.path_word(moved)}")
             replica.close()
             reasons = _judge_checkpoint(file, state, [moved, plain], seeds[1], found.script)
             return found._replace(at_checkpoint=reasons)
@@ -227,8 +227,8 @@ def _open_copy(state: Replica, restart: Path, seed: int) -> Iterator[Replica]:
         # only the first rank of LAMMPS opens files, but all must give the same commands
         replica = replace(state, log=Path(state.comm.bcast(folder), "log"))
         try:
-            replica._read_restart(restart, seed)
-            replica._check(str(restart))
+            replica.read_restart(restart, seed)
+            replica.check(str(restart))
             yield replica
         finally:
             replica.close()
@@ -236,11 +236,11 @@ def _open_copy(state: Replica, restart: Path, seed: int) -> Iterator[Replica]:
 
 def _run_without_output(file: RemdFile, replica: Replica) -> None:
     name = file.settings.lammps.script
-    replica._run_potential()
+    replica.run_potential()
     text = scripts.read_for_lammps(file.place, name, replica.label, edit=scripts.without_output)
-    replica._run_text(text, name)
-    replica._check(name)
-    replica._keep_lists_whole()
+    replica.run_text(text, name)
+    replica.check(name)
+    replica.keep_lists_whole()
 
 
 def _judge_checkpoint(

@@ -192,9 +192,9 @@ def _frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> lis
     """A sentence if an element was hardly swapped, which round trips do not show."""
     states = [state_run(folder / NAME, header, rows, s) for s in range(len(header.temperatures_K))]
     coldest = min(add_logged_facts(states, folder), key=lambda run: run.temperature_K)
-    if not coldest._swaps:
+    if not coldest.swaps:
         return []
-    per_atom, element = coldest._swaps.turnover(coldest.steps, coldest._replicas)
+    per_atom, element = coldest.swaps.turnover(coldest.steps, coldest.replicas)
     if per_atom >= LEAST_SWAPS:
         return []
     return [

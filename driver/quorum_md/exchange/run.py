@@ -47,7 +47,7 @@ def frame_text(
     sample: Sample,
     elements: Sequence[str],
     words: Mapping[str, object],
-    _masses_Da: Sequence[float] = (),
+    masses_Da: Sequence[float] = (),
 ) -> str:
     """A configuration as extended XYZ, with the energies of the members for `quorum reweight`.
 
@@ -61,11 +61,11 @@ def frame_text(
     if len(sample.members_eV):
         info["energy_ensemble"] = f'"{" ".join(f"{v:.15g}" for v in sample.members_eV)}"'
     pairs = " ".join(f"{key}={value}" for key, value in info.items())
-    columns = "species:S:1:pos:R:3" + (":masses:R:1" if _masses_Da else "")
+    columns = "species:S:1:pos:R:3" + (":masses:R:1" if masses_Da else "")
     head = f'Lattice="{lattice}" Properties={columns} {pairs} pbc="T T T"'
     lines = [f"{len(rows)}\n{head}\n"]
     for kind, r in zip(rows[:, TYPE].astype(int), rows[:, X] - box[:3], strict=True):
-        mass = f" {_masses_Da[kind - 1]:.8g}" if _masses_Da else ""
+        mass = f" {masses_Da[kind - 1]:.8g}" if masses_Da else ""
         lines.append(f"{elements[kind - 1]:2s} {r[0]:.8f} {r[1]:.8f} {r[2]:.8f}{mass}\n")
     return "".join(lines)
 
@@ -222,7 +222,7 @@ class _Run:
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
         self._masses: dict[int, Sequence[float]] = {}  # of the types, for those that need them
-        self._swapping: dict[str, dict[int, int]] = {}  # see `_find_swapping`; only on rank 0
+        self.swapping: dict[str, dict[int, int]] = {}  # see `_find_swapping`; only on rank 0
         self._judgement: Judgement | None = None  # None until the scripts have been judged
         self.attempt = self._recorded = 0  # attempts that are done, and attempts in records.h5
 
@@ -238,7 +238,7 @@ class _Run:
             self._checkpoint(self.states.begin)
         sizes = self._find()
         if self._judgement is None:
-            rehearsed = self.states._rehearse(self.checkpoints.place(self.attempt), self.attempt)
+            rehearsed = self.states.rehearse(self.checkpoints.place(self.attempt), self.attempt)
             if isinstance(rehearsed, Judgement):  # otherwise `_build` reports the error, with a log
                 self._accept(rehearsed)
         if self.attempt >= last:
@@ -249,7 +249,7 @@ class _Run:
         self._n_atoms = sum(facts.atoms_of_type)
         if self.root:
             self._check_thermostats()
-            for line in self.states._file_notes:
+            for line in self.states.file_notes:
                 self.tell(line)
         if self.root and self.attempt == 0:
             self._warn_of_gaps(self._n_atoms)
@@ -294,7 +294,7 @@ class _Run:
     def _check_thermostats(self) -> None:
         """Refuse a thermostat that counts held atoms. Only LAMMPS knows the sizes of the groups."""
         replica = self.states.replicas[0]
-        replica._lmp.flush_buffers()
+        replica.lmp.flush_buffers()
         for reason in judge_thermostats(read_script_of_state(replica.log)):
             if self.attempt:
                 raise self.file.error("lammps", f"script: {reason}, in another folder")
@@ -373,20 +373,20 @@ class _Run:
         """
         replica = self.states.replicas[0]
         names = [SWAPS_PER_ATOM + element for element in self.settings.lammps.elements]
-        present = replica._count_swaps(only_present=True)
+        present = replica.count_swaps(only_present=True)
         wanted = {names[kind - 1] for kind in present if facts.atoms_of_type[kind - 1]}
         if self.attempt:
             wanted = set(records.read_header(self.folder)[0].columns)
         columns: dict[str, dict[int, int]] = {}
-        for kind in sorted(replica._count_swaps()):
+        for kind in sorted(replica.count_swaps()):
             if names[kind - 1] in wanted:
                 columns.setdefault(names[kind - 1], {})[kind] = facts.atoms_of_type[kind - 1]
         return columns
 
     def _swaps_per_atom(self, sample: Sample) -> list[float]:
         return [
-            sum(sample._swaps.get(kind, 0.0) for kind in n_atoms) / sum(n_atoms.values())
-            for n_atoms in self._swapping.values()
+            sum(sample.swaps.get(kind, 0.0) for kind in n_atoms) / sum(n_atoms.values())
+            for n_atoms in self.swapping.values()
         ]
 
     def _open_folder(self, resume: bool) -> None:
@@ -413,12 +413,12 @@ class _Run:
                     self.folder / name, self.settings.lammps.elements, facts
                 )
         if self.root:
-            self._swapping = self._find_swapping(facts)
+            self.swapping = self._find_swapping(facts)
             header = records.JournalHeader(
                 states.temperatures_K,
                 states.pressures_GPa,
                 facts.n_members,
-                (*self.settings.output.columns, *self._swapping),
+                (*self.settings.output.columns, *self.swapping),
                 exchange.steps,
                 facts.timestep_fs,
                 exchange.seed,
@@ -443,7 +443,7 @@ class _Run:
             if self.settings.lammps.script in changed:  # its digest also covers these
                 if self.settings.lammps.variables:
                     names += " or variables"
-                if self.settings.potential._is_given:
+                if self.settings.potential.is_given:
                     names += " or [potential]"
             advice = "change it back, or start anew"
             raise self.file.error("lammps", f"{names} changed since the checkpoint; {advice}")
@@ -457,12 +457,12 @@ class _Run:
     def _build(self) -> SystemFacts:
         facts = self.states.build(self.checkpoints.place(self.attempt), self.attempt)
         if self._judgement is None:
-            self._accept(self.states._judge_built(self.attempt))
+            self._accept(self.states.judge_built(self.attempt))
         assert self._judgement is not None
         if self._judgement.charges_stay:
-            self.states._keep_charges()
+            self.states.keep_charges()
         # the first time, the script may complete the system
-        if self.attempt and (changes := self.states._find_changes()):
+        if self.attempt and (changes := self.states.find_changes()):
             doubts = self._judgement.doubts
             if (doubt := describe_repetition(changes)) not in doubts:
                 self._judgement = self._judgement._replace(doubts=(*doubts, doubt))

@@ -62,7 +62,7 @@ def _add_variables(script: Script, file: RemdFile, state: int) -> Script:
 
 def _expand(script: Script, text: str) -> str:
     """Return a text, followed by the values and formulas of all variables that it uses."""
-    return " ".join([text, *map(script._expand, re.findall(r"\bv_\w+", text))])
+    return " ".join([text, *map(script.expand, re.findall(r"\bv_\w+", text))])
 
 
 def _describe_biases(script: Script) -> tuple[Bias, ...]:

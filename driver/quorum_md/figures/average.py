@@ -179,7 +179,7 @@ def _average_of(item: _Item, rows: Integers) -> Reweighted:
     subset = replace(observable, values=observable.values[rows])
     method = _get_method_of_frames(whole)
     result = part.average(subset, method=method, order=whole.order)
-    return subset._sharpened(part, subset, result, method) if subset._sharpened else result
+    return subset.sharpened(part, subset, result, method) if subset.sharpened else result
 
 
 def _get_method_of_frames(result: Reweighted) -> str:
@@ -203,10 +203,10 @@ def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, membe
 def _influence(ax: Axes, item: _Item) -> None:
     """Draw each frame's contribution to the model error."""
     run, observable, result = item
-    frames, values = run._committee_run(), observable.values
+    frames, values = run.committee_run(), observable.values
     method = _get_method_of_frames(result)
-    if fluctuation := run._fluctuation(observable.name):
-        response = fluctuation.over(observable._divisor).response(run)
+    if fluctuation := run.fluctuation(observable.name):
+        response = fluctuation.over(observable.divisor).response(run)
         values = values_in_frames(response, frames, method)
     elif observable.committee == "paired":
         values = with_mean(values)

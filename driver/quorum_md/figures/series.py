@@ -49,7 +49,7 @@ class Averages:
     verdicts: tuple[str, ...] = ()  # at each x, if known
     labels: tuple[str, ...] = ()  # potential or run at each x; a line joins equal labels
     bounds: NDArray[np.bool_] | None = None  # (n, …) True where `model` is a bound
-    _by_pressure: bool = False  # `x` is the pressure in GPa
+    by_pressure: bool = False  # `x` is the pressure in GPa
 
     @property
     def at_most(self) -> NDArray[np.bool_]:
@@ -131,7 +131,7 @@ def read_series(
             data = _add_momenta(data, [inputs[k] for k in order], _size(per, inputs))
         # a reader expects 3 k_B per atom of a crystal: say that the kinetic half is left out
         part = fixed if label != name else rf"{fixed or '{}'}^\mathrm{{pot}}"
-        data = replace(data, label=quantity(name, unit, per, part), _by_pressure=by_pressure)
+        data = replace(data, label=quantity(name, unit, per, part), by_pressure=by_pressure)
         unit = f"{unit} per {per}" if per else unit
         if data.axes and data.axes[-1].units and not parts:
             series |= {f"{label}: {key}": number for key, number in by_unit(data).items()}

@@ -87,7 +87,7 @@ def _label(transition: Transition) -> str:
 
 def _title(transition: Transition) -> str:
     """The result, and below it the box and the state."""
-    value = "not found" if np.isnan(transition.mean) else transition._with_errors()
+    value = "not found" if np.isnan(transition.mean) else transition.with_errors()
     conditions = (transition.n_atoms, "atoms"), (transition.temperature_K, "K")
     known = (x for x in (*conditions, (transition.pressure_GPa, "GPa")) if x[0] is not None)
     return f"{value}\n" + ", ".join([*(f"{x:g} {unit}" for x, unit in known), transition.verdict])

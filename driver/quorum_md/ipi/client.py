@@ -187,7 +187,7 @@ class Client:
         self.evaluation_s += time.perf_counter() - start_s
         self.evaluations += 1
         results += [results[-1]] * (batch - distinct)
-        self._answer = self._pack(results, positions.shape[1])
+        self._answer = self.pack(results, positions.shape[1])
 
     def _structures(self, batch: int) -> tuple[np.ndarray, np.ndarray]:
         """Cells (B, 3, 3) and positions (B, N, 3) from the stream or from shared memory."""
@@ -220,7 +220,7 @@ class Client:
                     "machine; use mode='unix' or mode='inet' in <ffsocket>"
                 ) from error
 
-    def _pack(self, results: Sequence[Sequence[Any]], n_atoms: int) -> bytes:
+    def pack(self, results: Sequence[Sequence[Any]], n_atoms: int) -> bytes:
         energies = np.array([r[0] for r in results], float)
         forces = np.array([np.reshape(r[1], (n_atoms, 3)) for r in results], float)
         virials = np.array([np.reshape(r[2], (3, 3)) for r in results], float)

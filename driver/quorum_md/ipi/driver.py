@@ -138,10 +138,10 @@ class PathDriver(Dummy_driver):
         """
         batch = isinstance(cell, list)
         # only i-PI's own program is sure to run the simulation that the driver can find
-        if softexit.hard_exit and isinstance(self.model, IpiModel) and not self.model._is_watched:
+        if softexit.hard_exit and isinstance(self.model, IpiModel) and not self.model.is_watched:
             self._join_plain_i_pi()
         try:
-            replies = self.model._serve(cell if batch else [cell], pos if batch else [pos])
+            replies = self.model.serve(cell if batch else [cell], pos if batch else [pos])
         except QuorumError as error:
             _fail(error)
         return replies if batch else replies[0]
@@ -292,7 +292,7 @@ class Clients(InterfaceSocket):
     """
 
     wait_s = 0.0  # time without any client after which the run ends; 0 waits forever
-    _lookout: Lookout | None = None  # hears what clients say about the data of their model
+    lookout: Lookout | None = None  # hears what clients say about the data of their model
     _hear: _Listener | None = None
     jobs: list[Any]  # for each job its request, the client at work, and the time when it began
     _last_s = 0.0  # time of the last call of `poll`
@@ -422,9 +422,9 @@ class Clients(InterfaceSocket):
         self._alone_s = 0.0
         if not first:
             self._longest_s = max(self._longest_s, silent_s)
-        if self._lookout:
+        if self.lookout:
             for answered in request if isinstance(request, list) else [request]:
-                self._lookout.hear(answered)
+                self.lookout.hear(answered)
 
     def _give_up(self, client: ClientConnection, why: str = "", advice: str = "") -> None:
         """Give the jobs of a client to others. The next round removes the client."""

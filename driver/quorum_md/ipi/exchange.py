@@ -125,7 +125,7 @@ class Energies:
     """
 
     def __init__(self, systems: list[Any], momenta: bool) -> None:
-        self._systems, self._momenta = systems, momenta
+        self._systems, self.momenta = systems, momenta
         self._components = [patches.components_of(s.forces, s.ensemble.bias) for s in systems]
         kinds = []  # force fields of the components of forces and bias, without their weights
         for s in systems:
@@ -141,7 +141,7 @@ class Energies:
         energies = self._potentials(needed) + self._springs()
         if barostat(self._systems[0]) is not None:
             energies += self._enthalpies()
-        if self._momenta:
+        if self.momenta:
             momenta = [dstrip(s.nm.pnm) for s in self._systems]
             masses = [dstrip(s.nm.dynm3) for s in self._systems]
             energies += [[0.5 * (p**2 / m).sum() for m in masses] for p in momenta]
@@ -365,13 +365,13 @@ class ExchangeRun:
         (self._smotion,) = exchanges
         n, key = len(simulation.syslist), patches.stream_key(seed, 0, patches.EXCHANGES)
         self._exchange = Exchange(n, key, self.scheme, self.per_attempt)
-        self._mixing, self._begin = Mixing(n), f"seed {seed}"
+        self._mixing, self.begin = Mixing(n), f"seed {seed}"
         if stored is not None:
             self._exchange.restore(stored["decisions"])
             if sorted(self._exchange.permutation) != list(range(n)):
                 raise ValueError("a replica twice")
             self._mixing.restore(stored["mixing"])
-            self._begin = f"continued after {self._exchange.number} attempts"
+            self.begin = f"continued after {self._exchange.number} attempts"
         elif not np.array_equal(self._smotion.repindex, np.arange(len(self._smotion.repindex))):
             raise QuorumError(
                 f"{path}: [remd] repindex: plain i-PI has exchanged the temperatures; write a "
@@ -399,13 +399,13 @@ class ExchangeRun:
             self._write_row(simulation.step, self._exchange.permutation)
         softexit.register_function(self._close)
         self._energies = Energies(systems, momenta=not self._smotion.rescalekin)
-        self._smotion.step = self._step
+        self._smotion.step = self.step
         return (
             f" @quorum: remd of {len(names)} states ({', '.join(names)}) taken over, scheme "
-            f"{self.scheme}, {self._begin}; files belong to states{self._batched}"
+            f"{self.scheme}, {self.begin}; files belong to states{self._batched}"
         )
 
-    def _step(self, step: int | None = None) -> None:
+    def step(self, step: int | None = None) -> None:
         """Exchange step, which i-PI calls after all systems have moved."""
         now, stride = step or 0, self._smotion.stride  # the stride need not be a whole number
         if stride <= 0 or (now + 1) // stride == now // stride:

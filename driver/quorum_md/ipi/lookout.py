@@ -40,7 +40,7 @@ class Lookout:
             model = getattr(patches.driver_of(field), "model", None)
             if not isinstance(model, IpiModel) or field.active[0] != -1:  # it sees only some atoms
                 continue
-            model._is_watched = True
+            model.is_watched = True
             for system in simulation.syslist:
                 acts = any(force.ffield == name and force.weight for force in system.fcomp)
                 if acts and model.alarm and _has_dynamics(system):
@@ -60,7 +60,7 @@ class Lookout:
             for system, model, history in self._watched:
                 bead = dstrip(system.beads.q)[step // EVERY % system.beads.nbeads]
                 atoms = model.structure(dstrip(system.cell.h), bead)
-                look = model._look_at(atoms)
+                look = model.look_at(atoms)
                 if history.is_outside(look) and model.alarm:
                     self._write(system, step, look.finding)
                     model.alarm.sound(atoms, look, step)
@@ -100,7 +100,7 @@ def spare_members(simulation: Any) -> None:
     """
     drivers = [patches.driver_of(field) for field in simulation.fflist.values()]
     models = [x.model for x in drivers if isinstance(getattr(x, "model", None), IpiModel)]
-    models = [model for model in models if model.potential._has_remainders]
+    models = [model for model in models if model.potential.has_remainders]
     strides = {
         output.stride
         for output in simulation.outputs
@@ -109,7 +109,7 @@ def spare_members(simulation: Any) -> None:
 
     def plan(step: int) -> None:  # the output of this step may still need an evaluation
         for model in models:
-            model._are_members_due = any((step + 1) % stride < 2 for stride in strides)
+            model.are_members_due = any((step + 1) % stride < 2 for stride in strides)
 
     if models and all(map(_has_dynamics, simulation.syslist)):
         patches.after_every_step(simulation, plan)

@@ -214,7 +214,7 @@ class IpiStructures:
                 warn(f"i-PI's first structure makes sense only with the {unit}; see <initialize>")
         return self.evaluate(structures)
 
-    def _serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
         """Evaluate structures of a run, as `compute` does; a potential also watches the run."""
         return self.compute(cells_bohr, positions_bohr)
 
@@ -313,8 +313,8 @@ class IpiModel(IpiStructures):
     outside: str = "warn"  # when the run leaves the data of the model: warn, stop or ignore
     driven_by: int | Literal["mean"] = "mean"  # or the member that gives the forces, from 0
     collided = False  # whether a warning about atoms that are too close was given
-    _are_members_due = True  # False at steps whose extras nobody reads
-    _is_watched = False  # whether i-PI's own process looks at the run, so that `_serve` need not
+    are_members_due = True  # False at steps whose extras nobody reads
+    is_watched = False  # whether i-PI's own process looks at the run, so that `serve` need not
 
     def __post_init__(self) -> None:
         super().__init__(self.template, self.pbc)
@@ -325,7 +325,7 @@ class IpiModel(IpiStructures):
         self.potential.check_elements(self.atoms, self.template)
         if not self.potential.has_virial:
             warn(f"{self.model} gives no stress: keep the cell fixed; pressures will be nan")
-        self.alarm = alarm_of(self.model, self.potential._data_range, self.outside)
+        self.alarm = alarm_of(self.model, self.potential.data_range, self.outside)
         self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
         self._history, self._places = History(), Places(_N_PLACES)
         self._n_served, self._next_look = 0, LOOK_EVERY
@@ -352,7 +352,7 @@ class IpiModel(IpiStructures):
             virial=has_virial,
             member_forces=self.member_forces,
             member_virials=self.member_virials,
-            member_energies=self._are_members_due,
+            member_energies=self.are_members_due,
         )
         for atoms, prediction in zip(structures, predictions, strict=True):
             energy_eV, forces_eV_A = prediction.energy_eV, prediction.forces_eV_A
@@ -367,7 +367,7 @@ class IpiModel(IpiStructures):
             replies.append(to_reply(energy_eV, forces_eV_A, virial, extras))
         return replies
 
-    def _look_at(self, atoms: Atoms) -> Look:
+    def look_at(self, atoms: Atoms) -> Look:
         """Compare a structure with the range of the data, for a model that has an `alarm`."""
         assert self.alarm is not None
         if not self.alarm.needs_members:
@@ -375,7 +375,7 @@ class IpiModel(IpiStructures):
         (prediction,) = self.potential.evaluate(atoms, forces=False, member_energies=False)
         return self.alarm.look(atoms, prediction.atom_member_energies_eV)
 
-    def _serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
         """Evaluate structures of a run, and say in the extras if it is outside the model's data.
 
         If the run is to stop there, i-PI is told first: the next call raises `QuorumError`.
@@ -383,7 +383,7 @@ class IpiModel(IpiStructures):
         if self.stopped:
             raise self.stopped
         replies = self.compute(cells_bohr, positions_bohr)
-        if self._is_watched or self.potential._data_range is None:
+        if self.is_watched or self.potential.data_range is None:
             return replies
         for k, (energy, forces, virial, extras) in enumerate(replies):
             finding = self.alarm and self._finding(self._batch[k], self._predictions[k])

@@ -111,7 +111,7 @@ def extend(
     checkpoint: Any,
     collect: Callable[[], dict[str, Any]],
     options: str,
-    _format_more: Callable[[], str] = str,
+    format_more: Callable[[], str] = str,
 ) -> None:
     """Add a checksum, *options* and a state of this package to a *checkpoint* output of i-PI.
 
@@ -136,7 +136,7 @@ def extend(
             checkpoint.store()
             status.step.store(checkpoint.simul.step + 1)
         text = f"{outputs.get_identification_info_xml()}\n{status.write(name='simulation')}"
-        text += instruction("sha256", checksum(text)) + options + _format_more()
+        text += instruction("sha256", checksum(text)) + options + format_more()
         text += state_line("state", ours) if ours else ""
         write_atomically(f"{path}.new", text)
         if not (checkpoint.overwrite and checkpoint._continued):
@@ -169,17 +169,17 @@ class ForceState:
     """
 
     def __init__(self, *forces: Any) -> None:
-        self._values = []
+        self.values = []
         for component in components_of(*forces):
             # the positions of contracted ring polymers follow from the full ones
             positions = dstrip(component.beads.q).copy()
             replies = [bead._ufvx for bead in component._forces]
             known = [None if reply.tainted() else reply._value for reply in replies]
-            self._values.append((positions, known))
+            self.values.append((positions, known))
 
     def restore(self, *forces: Any) -> None:
         """Copy the results to *forces* with the same components and the same positions."""
-        for component, (positions, known) in zip(components_of(*forces), self._values, strict=True):
+        for component, (positions, known) in zip(components_of(*forces), self.values, strict=True):
             component.beads._q.set(positions, manual=False)
             for bead, reply in zip(component._forces, known, strict=True):
                 if reply is not None:

@@ -51,12 +51,12 @@ class RingPolymers:
             return energy_eV / HARTREE_EV, forces * BOHR_A / HARTREE_EV, virial_eV / HARTREE_EV, ""
 
         self._shape = positions_A.shape
-        self._step = stepper(_input(conditions, cell_A, positions_A, generator), in_atomic_units)
+        self.step = stepper(_input(conditions, cell_A, positions_A, generator), in_atomic_units)
 
     def advance(self, n_steps: int) -> tuple[Array, Array, Array]:
         """Run some steps, and return the cell, the positions and the forces in eV and Å."""
         for _ in range(n_steps):
-            cell, positions, forces = self._step()
+            cell, positions, forces = self.step()
         forces = forces.reshape(self._shape) * HARTREE_EV / BOHR_A
         return cell.T * BOHR_A, positions.reshape(self._shape) * BOHR_A, forces
 

@@ -271,7 +271,7 @@ class SamplingRun:
                 )
         self._stored = read_state(path, text, "state")
         self._clients = ClientModels(path, text, models)
-        self._doubts: list[Reason] = []
+        self.doubts: list[Reason] = []
         self.parts: list[SwapRun | ExchangeRun] = [
             read_options(path, text, "swaps", SwapRun),
             read_options(path, text, "remd", ExchangeRun),
@@ -282,7 +282,7 @@ class SamplingRun:
         stored = self._stored
         self._clients.listen(simulation, partial(end_i_pi, status="restartable"))
         if patches.motions(simulation.smotion, "ReplicaExchange") and not has_met_condition(stored):
-            self._doubts = compare_systems(patches.label(simulation.syslist))
+            self.doubts = compare_systems(patches.label(simulation.syslist))
         seed = stored.get("seed", patches.seed_of(simulation))
         atoms = [system.beads.natoms for system in simulation.syslist]
         self._run = {"format": 1, "seed": seed, "atoms": atoms}
@@ -316,9 +316,9 @@ class SamplingRun:
                 output.out.write(f"# {with_digests(names)}\n")
             if any(model.driven_by != "mean" for model in models):
                 output.out.write(f"# {STATEMENT}{ONE_DRIVES}\n")
-            elif any(model.potential._has_remainders for model in models):
+            elif any(model.potential.has_remainders for model in models):
                 output.out.write(f"# {STATEMENT}{ALL_WEIGHTS}\n")
-            output.out.writelines(map(format_doubt, self._doubts))
+            output.out.writelines(map(format_doubt, self.doubts))
             state = {"state": describe_state(output.system), "step": str(simulation.step)}
             output.out.write(format_notice("state", state))
         patches.after_every_step(simulation, partial(self._clients.write_notices, simulation))
@@ -337,7 +337,7 @@ class SamplingRun:
         several = len(simulation.syslist) > 1
         random = [system.prng.state for system in simulation.syslist if several]
         parts: dict[str, Any] = {part.name: part.state() for part in self.parts}
-        if ExchangeRun.name in parts and not self._doubts:
+        if ExchangeRun.name in parts and not self.doubts:
             parts[ExchangeRun.name]["format"] = CHECKED_FORMAT
         return self._run | parts | {"random": random}
 
@@ -380,7 +380,7 @@ def run_ipi(
         driver = patches.driver_of(field)
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
-    Clients._lookout = Lookout(simulation, end_i_pi)
+    Clients.lookout = Lookout(simulation, end_i_pi)
     spare_members(simulation)
     simulation.outputs.append(HeatCheck(path, simulation))
     room = SpareRoom(simulation)

@@ -555,7 +555,7 @@ class SwapRun:
             chain.motion.step = chain.step
             if self.learn:
                 chain._start_learning(simulation.syslist[chain.key[1]], self.learn)
-        self._begin = f"seed {seed}"
+        self.begin = f"seed {seed}"
         if stored is not None:
             for chain, state in zip(self._chains, stored, strict=True):
                 now = [*chain.key[1:], list(chain.attempted)]
@@ -566,9 +566,9 @@ class SwapRun:
                 if chain._learned and learned and not chain._learned.restore(learned):
                     raise ValueError("other chains")
             n_trials = sum(chain.trials for chain in self._chains)
-            self._begin += f", continued after {n_trials} trials"
+            self.begin += f", continued after {n_trials} trials"
         elif simulation.step > 0:
-            self._begin += f"; {path} holds no chain of quorum, so a new one begins"
+            self.begin += f"; {path} holds no chain of quorum, so a new one begins"
         return bool(self._chains)
 
     def after_binding(self, simulation: Any) -> str:
@@ -585,7 +585,7 @@ class SwapRun:
         names = dict.fromkeys(name for chain in self._chains for name in chain.names)
         return (
             f" @quorum: atomswap of {', '.join(names)} in {len(systems)} system"
-            f"{'s' if len(systems) > 1 else ''} taken over, {self._begin}; {'; '.join(methods)}"
+            f"{'s' if len(systems) > 1 else ''} taken over, {self.begin}; {'; '.join(methods)}"
         )
 
     def _choose_energies(self, system: Any, chain: SwapChain) -> str:

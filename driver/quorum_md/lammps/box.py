@@ -130,7 +130,7 @@ class FilledBox(Replica):
 
     may_shear = False  # a box with right angles is triclinic all the same
     spares: Spares | None = None  # may lend the instance, and get it back
-    _is_reusable = False
+    is_reusable = False
 
     def __init__(
         self,
@@ -144,97 +144,93 @@ class FilledBox(Replica):
         super().__init__(comm, label, log, {}, potential.table.arguments)
         self.potential, self.n_atoms = potential, len(frame.types)
         self.units = LAMMPS_UNITS[potential.table.units]
-        self._frame = frame
-        self._scorer = potential.scorer
-        self._commands = [
-            potential.for_box(x, self.n_atoms) for x in commands or potential.commands
-        ]
+        self.frame = frame
+        self.scorer = potential.scorer
+        self.commands = [potential.for_box(x, self.n_atoms) for x in commands or potential.commands]
 
     @property
-    def _needs_stress(self) -> bool:
+    def needs_stress(self) -> bool:
         return True
 
     def __enter__(self) -> Self:
         if self.comm.rank == 0:
             self.log.parent.mkdir(parents=True, exist_ok=True)
             self.log.unlink(missing_ok=True)
-        may_reuse = self.comm.size == 1 and is_one_pair_style(self._commands)
+        may_reuse = self.comm.size == 1 and is_one_pair_style(self.commands)
         spare = self.spares.take(self._identify()) if self.spares and may_reuse else None
         try:
             if spare:
                 self._refill(spare)
             else:
-                self._open()
-                self._fill()
-            self._is_reusable = may_reuse
-            self._prepare()
+                self.open()
+                self.fill()
+            self.is_reusable = may_reuse
+            self.prepare()
         except BaseException:
             self.close()
             raise
         return self
 
     def __exit__(self, failure: object = None, *_: object) -> None:
-        if self.spares and self._is_reusable and self._lmp and not (failure or self._failed):
-            self._get(lambda: empty_instance(self._lmp))
-            self.spares.keep(self._identify(), Spare(self._lmp, self._pair_commands))
-            self._lmp = None
+        if self.spares and self.is_reusable and self.lmp and not (failure or self.failed):
+            self.get(lambda: empty_instance(self.lmp))
+            self.spares.keep(self._identify(), Spare(self.lmp, self.pair_commands))
+            self.lmp = None
         self.close()
 
     def _identify(self) -> Hashable:
         """Return all that an empty instance has kept of this box."""
         table = self.potential.table
-        commands = *self.potential.head, *self._commands
+        commands = *self.potential.head, *self.commands
         return id(self.comm), commands, table.elements, table.arguments, self._is_triclinic
 
     @property
     def _is_triclinic(self) -> bool:
-        return bool(self.may_shear or np.tril(self._frame.cell_A, -1).any())
+        return bool(self.may_shear or np.tril(self.frame.cell_A, -1).any())
 
-    def _do(self, command: str) -> None:
-        self._is_reusable = self._is_reusable and is_transient(command)
-        super()._do(command)
+    def execute(self, command: str) -> None:
+        self.is_reusable = self.is_reusable and is_transient(command)
+        super().execute(command)
 
-    def _prepare(self) -> None:
+    def prepare(self) -> None:
         """Add what a kind of box needs, once it has its atoms and its potential."""
 
     def _refill(self, spare: Spare) -> None:
-        self._lmp = spare.instance
-        self._pair_commands = spare.pair_commands
+        self.lmp = spare.instance
+        self.pair_commands = spare.pair_commands
         self.do(f"log {scripts.path_word(self.log)} append", "echo log")
-        FilledBox.set_cell(self, self._frame.cell_A)
+        FilledBox.set_cell(self, self.frame.cell_A)
         self._create_atoms()
-        self.do(*(command for command in self._commands if command.startswith("mass")))
-        self._check(self.potential.name)
+        self.do(*(command for command in self.commands if command.startswith("mass")))
+        self.check(self.potential.name)
 
     def _create_atoms(self) -> None:
         """Create the atoms of the frame, with the masses of their elements."""
-        frame = self._frame
+        frame = self.frame
         positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
         ids = list(range(1, self.n_atoms + 1))
-        self._get(
-            lambda: self._lmp.create_atoms(self.n_atoms, ids, frame.types.tolist(), positions)
-        )
+        self.get(lambda: self.lmp.create_atoms(self.n_atoms, ids, frame.types.tolist(), positions))
         elements = self.potential.table.elements
         self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(elements, 1)))
 
-    def _fill(self) -> None:
-        table, frame = self.potential.table, self._frame
+    def fill(self) -> None:
+        table, frame = self.potential.table, self.frame
         (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
         region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
         if self._is_triclinic:
             region = f"prism 0 {x!r} 0 {y!r} 0 {z!r} {xy!r} {xz!r} {yz!r}"
         self.do(*self.potential.head, f"region quorum_box {region} units box")
         for key in ("units", "atom_style"):  # a model of OpenKIM may set them
-            value = self._lmp.extract_global(key).removesuffix("/kk")
+            value = self.lmp.extract_global(key).removesuffix("/kk")
             if value != getattr(table, key):
                 fact = f"{key}: got {getattr(table, key)}, but {self.potential.name} sets {value}"
                 raise QuorumError(f'{fact}; write {key} = "{value}" in this table')
         self.do(f"create_box {len(table.elements)} quorum_box")
         self._create_atoms()
         self.do(SKIN, "neigh_modify one 10000")  # the search for a volume compresses
-        for command in self._commands:
+        for command in self.commands:
             try:
-                self._do(command)
+                self.execute(command)
             except LammpsError as error:  # LAMMPS may not say which file it was reading
                 problem = problem_in(error)
                 line = scripts.Line(self.potential.name, 0, command)
@@ -243,13 +239,13 @@ class FilledBox(Replica):
                 fact = "; ".join([problem.fact, *(advice if self.potential.table.script else ())])
                 raise LammpsError(Problem(fact, problem.advice)) from error
         self.do("neigh_modify every 1 delay 0 check yes")
-        self._check(self.potential.name)
-        self._pair_commands = read_echo(self)
-        self._keep_lists_whole()
+        self.check(self.potential.name)
+        self.pair_commands = read_echo(self)
+        self.keep_lists_whole()
 
     def do(self, *commands: str) -> None:
         for command in commands:
-            self._do(command)
+            self.execute(command)
 
     def set_up(self) -> float:
         """Take in all commands so far, and return the potential energy in eV."""
@@ -264,7 +260,7 @@ class FilledBox(Replica):
         """Change the box to a cell (3, 3), with the same scaled positions."""
         (x, _, _), (xy, y, _), (xz, yz, z) = cell_A.tolist()
         words = f"x final 0 {x!r} y final 0 {y!r} z final 0 {z!r}"
-        if self._lmp.extract_setting("triclinic"):
+        if self.lmp.extract_setting("triclinic"):
             words += f" xy final {xy!r} xz final {xz!r} yz final {yz!r}"
         self.do(f"change_box all {words} remap units box")
 
@@ -275,8 +271,8 @@ class FilledBox(Replica):
 
     def make_guard(self, pressure_GPa: float) -> CollapseGuard:
         """Return a guard against a collapse from the present volume."""
-        symbols = [self.potential.table.elements[k - 1] for k in self._frame.types]
-        return CollapseGuard(symbols, self._volume_A3, pressure_GPa)
+        symbols = [self.potential.table.elements[k - 1] for k in self.frame.types]
+        return CollapseGuard(symbols, self.volume_A3, pressure_GPa)
 
     def relax_volume(self, pressure_GPa: float, is_guess: bool) -> bool:
         """Scale the box downhill to the nearest minimum of U + PV; False if there is none.
@@ -290,7 +286,7 @@ class FilledBox(Replica):
             # the leap may have passed the true crystal, into a hole with a bottom
             self.set_cell(first_A)
             is_nearer = self._find_minimum(pressure_GPa, False)
-            if not (is_nearer and np.linalg.det(found_A) < _DENSEST * self._volume_A3):
+            if not (is_nearer and np.linalg.det(found_A) < _DENSEST * self.volume_A3):
                 self.set_cell(found_A)
                 self.set_up()
         return is_found
@@ -321,7 +317,7 @@ class FilledBox(Replica):
         step = 1 / _SCAN
         for number in range(_MOST_SCANS):
             if (there_eV := self._scale_to_enthalpy_eV(step, pressure_GPa)) < here_eV:
-                guard.check_volume(self._volume_A3)
+                guard.check_volume(self.volume_A3)
                 here_eV = there_eV
                 continue
             self.scale(1 / step)

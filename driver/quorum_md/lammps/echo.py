@@ -27,7 +27,7 @@ _KIM_FOLDER = re.compile(r"[^\s\"']*/kim-[a-z-]+-directory-\w+")
 
 def read_echo(replica: Replica) -> list[list[str]]:
     """Return the words of the logged commands that may define a potential, with numeric types."""
-    replica._lmp.flush_buffers()
+    replica.lmp.flush_buffers()
     text = replica.log.read_text(errors="replace") if replica.comm.rank == 0 else ""
     commands = []
     numbers: dict[str, str] = {}  # of the types, by their labels
@@ -61,11 +61,11 @@ def write_out(
     with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
         replica = Replica(MPI.COMM_SELF, name, Path(folder, "log"), {}, arguments)
         try:
-            replica._open()
+            replica.open()
             for command in (*head, *box, "create_atoms 1 single 1 1 1"):
-                replica._do(command)
+                replica.execute(command)
             n_before = len(read_echo(replica))
-            replica._run_text(text)
+            replica.run_text(text)
             script = "\n".join(map(" ".join, read_echo(replica)[n_before:]))
             return _keep_kim_files(script).splitlines()
         except LammpsError as error:  # without the advice to read that log

@@ -55,7 +55,7 @@ class _Model:
         numbers = [atomic_numbers[s] for s in self.potential.species or chemical_symbols[1:]]
         sigma_eV = 0.0 if self.weighting is None else self.weighting.sigma_eV
         n_columns = self.potential.n_members + (self.weighting is not None)
-        return [-n_columns if self.potential._has_remainders else n_columns, sigma_eV, *numbers]
+        return [-n_columns if self.potential.has_remainders else n_columns, sigma_eV, *numbers]
 
     def answer(self, message: Array) -> Array:
         """Answer one message, whose first number is its type.
@@ -67,7 +67,7 @@ class _Model:
         the number of a turn, for `evaluate_in_turn`.
         """
         if message[0] == 3:
-            return self.potential._remainders([self.atoms], False).energies_eV
+            return self.potential.remainders([self.atoms], False).energies_eV
         if message[0] == 2:
             return self.gradient(message[None, 1:].copy())
         is_in_turn = message[0] == _IN_TURN

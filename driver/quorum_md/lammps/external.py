@@ -88,7 +88,7 @@ def attach(
     if digest := getattr(potential, "digest", ""):  # as pair_style quorum does, for readers of logs
         name = re.sub(r"[^\w./-]", "_", potential.name, flags=re.ASCII)
         lmp.command(f'print "  {with_digests({digest: name})}"')
-    if potential._has_remainders:
+    if potential.has_remainders:
         lmp.command(f'print "  {STATEMENT}{ALL_WEIGHTS}"')
     lmp.command(f"fix {fix} all external pf/callback 1 1")
     lmp.command(f"fix_modify {fix} energy yes virial yes")

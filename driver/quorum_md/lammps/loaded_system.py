@@ -40,8 +40,8 @@ class Snapshot(NamedTuple):
 def take_snapshot(replica: Replica) -> Snapshot:
     """Return the present system of an instance that has atoms, on all its ranks."""
     configuration = replica.configuration()
-    groups = replica._gather(replica._local("mask"))
-    masses_Da = replica._read_masses_Da()
+    groups = replica.gather(replica.local("mask"))
+    masses_Da = replica.read_masses_Da()
     return Snapshot(replica.step, configuration.box, configuration.rows, groups, masses_Da)
 
 
@@ -81,15 +81,15 @@ class ScriptWatch:
 
     def __init__(self, replica: Replica) -> None:
         self.changes = ""  # those of the last build
-        self._replica = replica
-        replica._before_scripts = self._remember
-        replica._before_set_up = self._compare
+        self.replica = replica
+        replica.before_scripts = self._remember
+        replica.before_set_up = self._compare
 
     def _remember(self) -> None:
-        self._before = take_snapshot(self._replica)
+        self._before = take_snapshot(self.replica)
 
     def _compare(self) -> None:
-        self.changes = describe_changes(self._before, take_snapshot(self._replica))
+        self.changes = describe_changes(self._before, take_snapshot(self.replica))
 
 
 # --------------------------------------------------------------------------------------------------
@@ -100,15 +100,15 @@ _VALUE = "quorum_value"
 
 def read_settings(replica: Replica) -> Script:
     """Return the settings that an instance has run, with the values of its constant variables."""
-    replica._lmp.flush_buffers()
+    replica.lmp.flush_buffers()
     script = read_script_of_state(replica.log) if replica.comm.rank == 0 else None
     script = replica.comm.bcast(script)
     scales = script._scales()
     used = [x for fix in script.fixes.values() for x in fix.args if not fix.is_idle]
     variables = dict(script.variables)
     for word in dict.fromkeys(x for x in (*scales, *used) if x.startswith("v_")):
-        if not OF_TIME.search(script._expand(word)):
-            value = replica._evaluate_factor(word, _VALUE)
+        if not OF_TIME.search(script.expand(word)):
+            value = replica.evaluate_factor(word, _VALUE)
             if word in scales or math.isfinite(value):
                 variables[word] = value
     return replace(script, variables=variables)
@@ -119,12 +119,12 @@ def describe_system(replica: Replica, script: Script) -> LoadedSystem:
     configuration = replica.configuration()
     types = configuration.rows[:, TYPE].astype(int)
     selector = _Selector(replica)
-    if "rmass" in replica._optional:
-        masses_Da = replica._gather(replica._local("rmass"))
+    if "rmass" in replica.optional:
+        masses_Da = replica.gather(replica.local("rmass"))
     else:
-        masses_Da = np.array(replica._read_masses_Da())[types - 1]
-    has_fixed_charges = "q" in replica._optional and not any(
-        fix._has_role(Role.CHARGES) or (fix.style.startswith("adapt") and "charge" in fix.args)
+        masses_Da = np.array(replica.read_masses_Da())[types - 1]
+    has_fixed_charges = "q" in replica.optional and not any(
+        fix.has_role(Role.CHARGES) or (fix.style.startswith("adapt") and "charge" in fix.args)
         for fix in script.fixes.values()
     )
     return LoadedSystem(
@@ -136,7 +136,7 @@ def describe_system(replica: Replica, script: Script) -> LoadedSystem:
         describe_cell_motion(script),
         _find_held(script, selector, configuration.rows[:, V]),
         tuple(x for fix in script.fixes.values() for x in _list_swaps(fix, replica, selector)),
-        replica._gather(replica._local("q")) if has_fixed_charges else None,
+        replica.gather(replica.local("q")) if has_fixed_charges else None,
         tuple(configuration.box[:3].tolist()),
     )
 
@@ -145,7 +145,7 @@ class _Selector:
     """Finds the atoms on which a fix acts."""
 
     def __init__(self, replica: Replica) -> None:
-        self._replica = replica
+        self.replica = replica
         groups = (words for words in read_echo(replica) if words[0] == "group")
         self._dynamic = {words[1] for words in groups if words[2:3] == ["dynamic"]}
 
@@ -153,21 +153,21 @@ class _Selector:
         """Return (N,) the atoms of its group and region; any atom may enter a dynamic group."""
         from lammps import LMP_VAR_ATOM
 
-        replica = self._replica
+        replica = self.replica
         formula = f"gmask({'all' if fix.group in self._dynamic else fix.group})"
         if region := dict(pairwise(fix.args)).get("region"):
             formula += f"*rmask({region})"
-        replica._do(f"variable quorum_selected atom {formula}")
-        extract = replica._lmp.numpy.extract_variable
-        values = replica._get(lambda: extract("quorum_selected", "all", LMP_VAR_ATOM))
-        return replica._gather(np.zeros(0) if values is None else values) != 0
+        replica.execute(f"variable quorum_selected atom {formula}")
+        extract = replica.lmp.numpy.extract_variable
+        values = replica.get(lambda: extract("quorum_selected", "all", LMP_VAR_ATOM))
+        return replica.gather(np.zeros(0) if values is None else values) != 0
 
 
 def _find_held(script: Script, selector: _Selector, velocities: Array) -> Mask:
     """Return (N, 3) the coordinates that no fix integrates, or that rest without a force."""
     fixes = script.fixes.values()
     held = np.ones(velocities.shape, dtype=bool)
-    for fix in (x for x in fixes if x._has_role(Role.INTEGRATOR) or x._row is UNKNOWN_STYLE):
+    for fix in (x for x in fixes if x.has_role(Role.INTEGRATOR) or x.row is UNKNOWN_STYLE):
         held[selector.select(fix)] = False
     for fix in (x for x in fixes if find_held_axes(x)):
         # the axes of a plane or line are only counted there, and the velocities tell them
@@ -178,14 +178,14 @@ def _find_held(script: Script, selector: _Selector, velocities: Array) -> Mask:
 
 def _list_swaps(fix: Fix, replica: Replica, selector: _Selector) -> Iterator[Swaps]:
     """Yield the sets of types that a fix exchanges."""
-    if not fix._has_role(Role.SWAPS) or number_of(fix.args[1], {}) == 0:  # no trials
+    if not fix.has_role(Role.SWAPS) or number_of(fix.args[1], {}) == 0:  # no trials
         return
 
     def name(word: str) -> str:
         number = word if word.isdecimal() else f"label2type(atom,{word})"
-        return f"type {replica._evaluate_factor(number, _VALUE):g}"
+        return f"type {replica.evaluate_factor(number, _VALUE):g}"
 
-    n_types = int(replica._lmp.extract_setting("ntypes"))
+    n_types = int(replica.lmp.extract_setting("ntypes"))
     sets = [values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))]
     if words := values_of(fix, "pairs"):
         pairs = zip(words[::3], words[1::3], words[2::3], strict=True)

@@ -174,12 +174,12 @@ def hash_files(words: Iterable[str], root: Path = Path()) -> dict[str, str]:
 
 def _list_file_words(replica: Replica) -> list[str]:
     """Return the words that may name the files of a potential. Only the first rank may call it."""
-    commands = (words for words in replica._pair_commands if words[0].startswith("pair_"))
+    commands = (words for words in replica.pair_commands if words[0].startswith("pair_"))
     names = [unquoted(x) for words in commands for x in words if "." in x]
     for line in replica.log.read_text(errors="replace").splitlines():
         names += shlex.split(line.partition(FILES_STATEMENT)[2])
-    if isinstance(replica._scorer, Scorer):
-        names += map(os.path.relpath, replica._scorer.potential._files)
+    if isinstance(replica.scorer, Scorer):
+        names += map(os.path.relpath, replica.scorer.potential.files)
     return names
 
 
@@ -201,20 +201,20 @@ def take_probe(
 ) -> Probe:
     """Probe an instance that has loaded a potential, and has no fix that adds forces.
 
-    Its `_pair_commands` must be those of the echo, and it is of no use afterwards. Raises
+    Its `pair_commands` must be those of the echo, and it is of no use afterwards. Raises
     `QuorumError` for elements in a wrong order, unless the run continues.
 
     Args:
         kept: the members of a run that continues, or their number if it has stored no probe.
     """
-    commands = replica._pair_commands
+    commands = replica.pair_commands
     is_begun = kept is not None
     faults = refuse_unless_begun(_describe_wrong_order(replica, elements), is_begun)
     warnings = [] if faults else _compare_elements(replica, commands, elements)
     warnings += list_deepmd_warnings(commands)
-    n_types = int(replica._lmp.extract_setting("ntypes"))
-    factors = {} if replica._scorer else replica._evaluate_factors()
-    replica._find_members()
+    n_types = int(replica.lmp.extract_setting("ntypes"))
+    factors = {} if replica.scorer else replica.evaluate_factors()
+    replica.find_members()
     parts = [*factors] if len(factors) > 1 else []
     energies_eV = _measure_energies_eV(replica, parts)
     forces_eV_A = _read_forces_eV_A(replica)
@@ -240,7 +240,7 @@ def take_probe(
         files=replica.comm.bcast(files),
         faults=(*faults,),
     )
-    if "q" not in replica._optional or replica._lmp.has_id("fix", "quorum_charges"):
+    if "q" not in replica.optional or replica.lmp.has_id("fix", "quorum_charges"):
         return probe
     return replace(probe, charges_e=read_charges_e(replica))
 
@@ -270,20 +270,20 @@ def refuse_unless_begun(problem: str, is_begun: bool) -> list[str]:
 
 def _check_stress(replica: Replica) -> str:
     """Return `describe_wrong_stress` for a model that drives a barostat; the frame is kept."""
-    styles = [x for x in replica._pair_commands if x[0] in ("pair_style", "kspace_style")]
+    styles = [x for x in replica.pair_commands if x[0] in ("pair_style", "kspace_style")]
     # a kspace style is tuned anew for each box
-    if not (replica._needs_stress and styles and "quorum" in styles[-1]):
+    if not (replica.needs_stress and styles and "quorum" in styles[-1]):
         return ""
     frame = replica.configuration()
-    replica._do("compute quorum_probed all pressure NULL virial")
-    replica._do("thermo_style custom step pe c_quorum_probed")
+    replica.execute("compute quorum_probed all pressure NULL virial")
+    replica.execute("thermo_style custom step pe c_quorum_probed")
 
     def evaluate(factor: float) -> tuple[float, float]:
         rows = frame.rows.copy()
         rows[:, X] *= factor
         replica.place(Configuration(rows, factor * frame.box), 0.0, forces=False)
-        pressure = replica._get(lambda: replica._lmp.extract_compute("quorum_probed", 0, 0))
-        virial_eV = 3 * pressure * replica.units.pressure_GPa / EV_A3_GPA * replica._volume_A3
+        pressure = replica.get(lambda: replica.lmp.extract_compute("quorum_probed", 0, 0))
+        virial_eV = 3 * pressure * replica.units.pressure_GPa / EV_A3_GPA * replica.volume_A3
         return replica.energy_eV() / len(rows), virial_eV / len(rows)
 
     problem = describe_wrong_stress(evaluate)
@@ -293,15 +293,15 @@ def _check_stress(replica: Replica) -> str:
 
 def _describe_wrong_order(replica: Replica, elements: Sequence[str]) -> str:
     """Return a sentence if the potential names the elements in another order, or else ""."""
-    if len(replica._read_masses_Da()) != len(elements):
+    if len(replica.read_masses_Da()) != len(elements):
         return ""
-    names = atom_types.name_loaded_types(replica._pair_commands)[-len(elements) :]
+    names = atom_types.name_loaded_types(replica.pair_commands)[-len(elements) :]
     return atom_types.describe_wrong_order(names, elements)
 
 
 def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[str]) -> list[str]:
     """Return a warning if the names of the types, or the masses from a file, are of others."""
-    masses_Da = replica._read_masses_Da()
+    masses_Da = replica.read_masses_Da()
     if len(masses_Da) != len(elements):
         return []
     names = atom_types.name_loaded_types(commands)[-len(elements) :]
@@ -309,7 +309,7 @@ def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[s
     source = "names"
     if len(names) < len(elements):
         # masses that a user has stated may be those of isotopes, beads or reduced units
-        stated_Da = {*replica._masses_Da, *(float(x[2]) for x in commands if x[0] == "mass")}
+        stated_Da = {*replica.type_masses_Da, *(float(x[2]) for x in commands if x[0] == "mass")}
         pairs = zip(masses_Da, elements, strict=True)
         names = [
             x if mass in stated_Da else atom_types.element_by_mass(mass, x) for mass, x in pairs
@@ -325,16 +325,16 @@ def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[s
 
 def _measure_energies_eV(replica: Replica, parts: Sequence[Part]) -> Array:
     """Return for each rattled frame the total energy, those of the parts, and a model's members."""
-    replica._add_part_computes(x.name for x in parts)
-    replica._do("thermo_style custom step pe")
-    replica._sort_ids()
+    replica.add_part_computes(x.name for x in parts)
+    replica.execute("thermo_style custom step pe")
+    replica.sort_ids()
     frame = replica.configuration()
     rows = []
     for positions_A in rattle(frame.rows[:, X], replica.lengths.prod()):
         frame.rows[:, X] = positions_A
         replica.place(frame, 0.0, forces=False)
-        of_parts = [replica._read_part_energy(x.name) * replica.units.energy_eV for x in parts]
-        rows.append([replica.energy_eV(), *of_parts, *replica._member_energies_eV()])
+        of_parts = [replica.read_part_energy(x.name) * replica.units.energy_eV for x in parts]
+        rows.append([replica.energy_eV(), *of_parts, *replica.member_energies_eV()])
     return np.array(rows)
 
 
@@ -342,8 +342,8 @@ def _measure_forces_eV_A(replica: Replica, parts: Sequence[Part]) -> list[Array]
     """Return the forces that vanish as each part is switched off, one after the other."""
     forces_eV_A = [_read_forces_eV_A(replica)]
     for part in parts:
-        replica._do(f"pair_modify pair {part.name} compute no")
-        replica._do("run 0 post no")
+        replica.execute(f"pair_modify pair {part.name} compute no")
+        replica.execute("run 0 post no")
         forces_eV_A.append(_read_forces_eV_A(replica))
     return [*-np.diff(forces_eV_A, axis=0)]
 
@@ -354,8 +354,8 @@ def _read_forces_eV_A(replica: Replica) -> Array:
 
 def read_charges_e(replica: Replica) -> tuple[float, ...]:
     """Return the mean charge of each type, or 0 without atoms; the atom style must have charges."""
-    n_types = int(replica._lmp.extract_setting("ntypes"))
-    rows = replica._all(np.column_stack([replica._local(x).ravel() for x in ("type", "q")]))
+    n_types = int(replica.lmp.extract_setting("ntypes"))
+    rows = replica.all(np.column_stack([replica.local(x).ravel() for x in ("type", "q")]))
     types = rows[:, 0].astype(int) - 1
     counts = np.bincount(types, minlength=n_types).clip(1)
     return tuple((np.bincount(types, rows[:, 1], n_types) / counts).round(10).tolist())

@@ -46,7 +46,7 @@ class Sample:
     step: int  # of LAMMPS
     members_eV: Array  # (K,) each with the other terms of `energy_eV`; empty without a committee
     columns: Array  # (C,) values of `Replica.columns`
-    _swaps: Mapping[int, float] = field(default_factory=dict)  # see `Replica._count_swaps`
+    swaps: Mapping[int, float] = field(default_factory=dict)  # see `Replica.count_swaps`
 
 
 @dataclass
@@ -133,40 +133,42 @@ class Replica:
     members: str = ""
     columns: tuple[str, ...] = ()  # further quantities, as in thermo_style
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
-    _potential: str = ""  # commands that come between that box and the script of the dynamics
-    _masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
-    _swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
-    _swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
-    _pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
-    _members: Members = Members()  # as a probe has found them
-    _before_set_up: Callable[[], None] | None = None  # may add commands to those of `build`
-    _scorer: Callable[[Replica], Array] | None = None  # gives the members in eV, if a script drives
-    _before_scripts: Callable[[], None] | None = None  # sees the system that `build` has read
-    _reserved_variables: tuple[str, ...] = ()  # those of `variables` that no user has chosen
-    _before_structure: tuple[str, ...] = ()  # those of `before` that a restart file overrides
+    potential_commands: str = (
+        ""  # commands that come between that box and the script of the dynamics
+    )
+    type_masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
+    swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
+    swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
+    pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
+    member_parts: Members = Members()  # as a probe has found them
+    before_set_up: Callable[[], None] | None = None  # may add commands to those of `build`
+    scorer: Callable[[Replica], Array] | None = None  # gives the members in eV, if a script drives
+    before_scripts: Callable[[], None] | None = None  # sees the system that `build` has read
+    reserved_variables: tuple[str, ...] = ()  # those of `variables` that no user has chosen
+    before_structure: tuple[str, ...] = ()  # those of `before` that a restart file overrides
     _is_model_scaled: bool = field(default=False, init=False)  # by the variable `_FACTOR`
     _set_later: dict[str, object] = field(default_factory=dict, init=False)  # values of `_set`
     # types and charges (n,) of a state whose charges do not move with the configurations
     _own_atoms: tuple[Array, Array] | None = field(default=None, init=False)
     _vector: str = field(default="", init=False)  # compute with the member energies
-    _lmp: Any = field(default=None, init=False)
-    _failed: bool = field(default=False, init=False)
+    lmp: Any = field(default=None, init=False)
+    failed: bool = field(default=False, init=False)
 
     def begin(self, structure: str, restart: Path) -> None:
         """Run the script of the structure, and keep what it made as a restart file.
 
         Raises `QuorumError` if LAMMPS refuses the script, or states cannot exchange such a system.
         """
-        self._begin(structure, restart, str)
+        self.build_structure(structure, restart, str)
 
-    def _begin(self, structure: str, restart: Path, edit: Callable[[str], str]) -> None:
-        self._open()
-        for command in self._before_structure:
-            self._do(command)
+    def build_structure(self, structure: str, restart: Path, edit: Callable[[str], str]) -> None:
+        self.open()
+        for command in self.before_structure:
+            self.execute(command)
         self._run_script(structure, edit)
-        if self._masses_Da:
+        if self.type_masses_Da:
             self._change_masses()
-        self._check(structure)
+        self.check(structure)
         self.save(restart)
         self.close()
 
@@ -177,40 +179,40 @@ class Replica:
         text = read_for_lammps(Path, name, self.label, edit=edit) if is_there else ""
         if not is_there or text == read_text(Path, name, self.label):
             self._provide_plugin(text)
-            self._get(lambda: self._lmp.file(name), name)
+            self.get(lambda: self.lmp.file(name), name)
         else:
-            self._run_text(text, name)
+            self.run_text(text, name)
 
-    def _run_text(self, text: str, name: str = "") -> None:
+    def run_text(self, text: str, name: str = "") -> None:
         """Run the text of a script from a file, which its loops need."""
         self._provide_plugin(text)
         with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
             print(text, file=file, flush=True)
-            self._get(lambda: self._lmp.file(file.name), name)
+            self.get(lambda: self.lmp.file(file.name), name)
 
-    def _run_potential(self) -> None:
-        """Run `_potential`, which may define variables with the names of those of the program."""
-        if not self._potential:
+    def run_potential(self) -> None:
+        """Run `potential_commands`, whose variables may have the names of the program's."""
+        if not self.potential_commands:
             return
-        definitions = (x for x in self._pair_commands if x[0] == "variable" and x[3:])
+        definitions = (x for x in self.pair_commands if x[0] == "variable" and x[3:])
         names = {x[1] for x in definitions if x[2] != "index"}
         given = {**self.variables, **self._set_later}
-        lent = sorted(names & given.keys() & {*self._reserved_variables, *self._set_later})
+        lent = sorted(names & given.keys() & {*self.reserved_variables, *self._set_later})
         for name in lent:
-            self._do(f"variable {name} delete")
-        self._run_text(self._potential, "[potential]")
+            self.execute(f"variable {name} delete")
+        self.run_text(self.potential_commands, "[potential]")
         for name in lent:
             self._set(name, given[name])
 
     def _change_masses(self) -> None:
-        """Set `_masses_Da`; each atom keeps its kinetic energy."""
-        masses_Da = [*enumerate(self._masses_Da, 1)]
+        """Set `type_masses_Da`; each atom keeps its kinetic energy."""
+        masses_Da = [*enumerate(self.type_masses_Da, 1)]
         new_mass = "+".join(f"(type=={k})*{mass!r}" for k, mass in masses_Da)
         for axis in "xyz":
-            self._do(f"variable quorum_v{axis} atom v{axis}*sqrt(mass/({new_mass}))")
-        self._do("velocity all set v_quorum_vx v_quorum_vy v_quorum_vz units box")
+            self.execute(f"variable quorum_v{axis} atom v{axis}*sqrt(mass/({new_mass}))")
+        self.execute("velocity all set v_quorum_vx v_quorum_vy v_quorum_vz units box")
         for k, mass in masses_Da:
-            self._do(f"mass {k} {mass!r}")
+            self.execute(f"mass {k} {mass!r}")
 
     def build(self, restart: Path, script: str, seed: int, forces: Array | None) -> None:
         """Start the instance for dynamics from a restart file and the run's script, with ${seed}.
@@ -218,69 +220,69 @@ class Replica:
         `forces` (n, 3) are those of the last step, in the order of the IDs. None keeps the
         set-up's.
         """
-        self._read_restart(restart, seed)
-        if self._before_scripts:
-            self._check(str(restart))
-            self._before_scripts()
-        self._run_potential()
+        self.read_restart(restart, seed)
+        if self.before_scripts:
+            self.check(str(restart))
+            self.before_scripts()
+        self.run_potential()
         self._run_script(script)
-        self._check(script)
-        self._find_members()
+        self.check(script)
+        self.find_members()
         for number, name in enumerate(self.columns):
-            self._do(f"variable quorum_{number} equal {name}")
-        if self._before_set_up:
-            self._before_set_up()
-        self._do("run 0 post no")
-        self._sort_ids()
+            self.execute(f"variable quorum_{number} equal {name}")
+        if self.before_set_up:
+            self.before_set_up()
+        self.execute("run 0 post no")
+        self.sort_ids()
         if forces is not None:
             self._write_forces(forces)
 
-    def _read_restart(self, restart: Path, seed: int) -> None:
-        self._open()
+    def read_restart(self, restart: Path, seed: int) -> None:
+        self.open()
         self._set("seed", seed)
         for command in self.before:
-            self._do(command)
-        self._do(f"read_restart {path_word(restart)}")
+            self.execute(command)
+        self.execute(f"read_restart {path_word(restart)}")
         if self.pressure_GPa is not None:
-            unit = LAMMPS_UNITS[self._lmp.extract_global("units")].pressure_GPa
+            unit = LAMMPS_UNITS[self.lmp.extract_global("units")].pressure_GPa
             self._set("pressure", self.pressure_GPa / unit)
 
-    def _sort_ids(self) -> None:
-        ids = self._all(self._local("id").astype(np.float64).reshape(-1, 1))[:, 0]
+    def sort_ids(self) -> None:
+        ids = self.all(self.local("id").astype(np.float64).reshape(-1, 1))[:, 0]
         self.ids = np.sort(ids).astype(np.int64)
 
-    def _read_masses_Da(self) -> tuple[float, ...]:
+    def read_masses_Da(self) -> tuple[float, ...]:
         """Return the masses of the atom types; none if the atoms have their own."""
-        if self._lmp.extract_setting("rmass_flag"):
+        if self.lmp.extract_setting("rmass_flag"):
             return ()
-        return tuple(self._lmp.numpy.extract_atom("mass")[1:].tolist())
+        return tuple(self.lmp.numpy.extract_atom("mass")[1:].tolist())
 
     def save(self, restart: Path) -> None:
         """Write a restart file; `build` must follow before any more dynamics."""
         try:
-            self._do(f"write_restart {path_word(restart)}")
+            self.execute(f"write_restart {path_word(restart)}")
         except QuorumError as error:
             raise QuorumError(
                 f"{restart}: cannot be written ({error}); make space, then continue with --resume"
             ) from error
 
     def close(self) -> None:
-        if self._lmp is not None:
-            if self._failed:  # closing a half-built instance would crash LAMMPS
-                self._lmp.opened = 0
-            self._lmp.close()
-            self._lmp = None
+        if self.lmp is not None:
+            if self.failed:  # closing a half-built instance would crash LAMMPS
+                self.lmp.opened = 0
+            self.lmp.close()
+            self.lmp = None
 
     def advance(self, steps: int) -> None:
         """Run more steps without a new set-up, as if the dynamics had not stopped."""
-        self._do(f"run {steps} pre no post no")
+        self.execute(f"run {steps} pre no post no")
 
     def energy_eV(self, forbidden: bool = False) -> float:
         """The current potential energy, as in `Sample`; raises `QuorumError` if it is not finite.
 
         With `forbidden`, +inf is returned: it marks a configuration that this state does not allow.
         """
-        energy = self._get(lambda: self._lmp.extract_compute("thermo_pe", 0, 0))
+        energy = self.get(lambda: self.lmp.extract_compute("thermo_pe", 0, 0))
         if not (np.isfinite(energy) or (forbidden and energy == np.inf)):
             got = f"{energy} at step {self.step}"
             raise QuorumError(f"{self.label}: the potential energy is {got}; shorten the timestep")
@@ -291,26 +293,26 @@ class Replica:
         columns = []
         for number, name in enumerate(self.columns):
             where = f"[output]: columns: {name}"
-            value = self._get(partial(self._lmp.extract_variable, f"quorum_{number}"), where)
+            value = self.get(partial(self.lmp.extract_variable, f"quorum_{number}"), where)
             columns.append(float(value))
         return Sample(
             self.energy_eV(),
-            self._volume_A3,
-            float(self._get(lambda: self._lmp.extract_compute("thermo_temp", 0, 0))),
+            self.volume_A3,
+            float(self.get(lambda: self.lmp.extract_compute("thermo_temp", 0, 0))),
             self.step,
-            self._member_energies_eV(),
+            self.member_energies_eV(),
             np.array(columns),
-            self._count_swaps(),
+            self.count_swaps(),
         )
 
-    def _count_swaps(self, only_present: bool = False) -> dict[int, float]:
+    def count_swaps(self, only_present: bool = False) -> dict[int, float]:
         """Accepted swaps so far of each atom type that may swap.
 
         With `only_present`, a type counts only if the group of the fix has atoms of it.
         """
         counts: dict[int, float] = {}
-        for name in filter(partial(self._lmp.has_id, "fix"), self._swap_fixes):
-            entry = partial(self._lmp.extract_fix, name, 0)
+        for name in filter(partial(self.lmp.has_id, "fix"), self.swap_fixes):
+            entry = partial(self.lmp.extract_fix, name, 0)
             n_pairs = entry(4)  # the rows of the array; the first ones name all types
             n_types = round(0.5 + math.sqrt(0.25 + 2 * n_pairs))
             types = [entry(2, 0, 0), *(entry(2, row, 1) for row in range(n_types - 1))]
@@ -318,16 +320,16 @@ class Replica:
                 n_swaps = entry(1, 7 + n_types + k)
                 if n_swaps >= 0 and (not only_present or entry(1, 7 + k)):
                     counts[kind] = counts.get(kind, 0.0) + n_swaps
-        for name in filter(partial(self._lmp.has_id, "fix"), self._swap_pairs):
-            for kind in self._swap_pairs[name]:
-                counts[kind] = counts.get(kind, 0.0) + self._lmp.extract_fix(name, 0, 1, 1)
+        for name in filter(partial(self.lmp.has_id, "fix"), self.swap_pairs):
+            for kind in self.swap_pairs[name]:
+                counts[kind] = counts.get(kind, 0.0) + self.lmp.extract_fix(name, 0, 1, 1)
         return counts
 
     def facts(self) -> SystemFacts:
         """Describe the system of the instance that `build` started."""
-        lmp, members_eV = self._lmp, self._member_energies_eV()
-        local_rows = np.column_stack([self._local(name) for name in ("id", "type", "mask")])
-        rows = self._all(local_rows.astype(np.float64))
+        lmp, members_eV = self.lmp, self.member_energies_eV()
+        local_rows = np.column_stack([self.local(name) for name in ("id", "type", "mask")])
+        rows = self.all(local_rows.astype(np.float64))
         rows = rows[np.argsort(rows[:, 0])].astype(np.int64)
         counts = np.bincount(rows[:, 1], minlength=int(lmp.extract_setting("ntypes")) + 1)[1:]
         return SystemFacts(
@@ -336,50 +338,50 @@ class Replica:
             tuple(self.box().tolist()) if self.pressure_GPa is None else (),
             len(members_eV),
             float(lmp.extract_global("dt")) * self.units.time_fs,
-            self._read_masses_Da(),
+            self.read_masses_Da(),
             bool(np.isclose(members_eV.sum(), len(members_eV) * self.energy_eV(), 1e-9, 0.0)),
         )
 
-    def _member_energies_eV(self) -> Array:
-        lmp, values = self._lmp, []
+    def member_energies_eV(self) -> Array:
+        lmp, values = self.lmp, []
         if (n := len(self.members.split())) > 1:
-            values = self._get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
-        elif self._scorer:
-            values = [*self._scorer(self) / self.units.energy_eV]
-        elif self._members.parts and not self.members:
-            values = [sum(map(self._read_part_energy, parts)) for parts in self._members.parts]
+            values = self.get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
+        elif self.scorer:
+            values = [*self.scorer(self) / self.units.energy_eV]
+        elif self.member_parts.parts and not self.members:
+            values = [sum(map(self.read_part_energy, parts)) for parts in self.member_parts.parts]
         elif self._vector:
-            values = self._get(lambda: lmp.numpy.extract_compute(self._vector, 0, 1))
+            values = self.get(lambda: lmp.numpy.extract_compute(self._vector, 0, 1))
         energies_eV = np.array(values) * self.units.energy_eV
         if self.members or not len(values):
             return energies_eV
         # other styles and fixes add the same to all members
-        if self._members.parts or (lmp.has_id("fix", "quorum_charges") and not self._scorer):
+        if self.member_parts.parts or (lmp.has_id("fix", "quorum_charges") and not self.scorer):
             driving_eV = energies_eV.mean()  # the scalar of a model lacks kspace_style
         else:
-            driving_eV = self._get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
+            driving_eV = self.get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
             driving_eV *= self.units.energy_eV
-        if self._members.distinct:  # they keep the mean, in which copies have more weight
-            distinct_eV = energies_eV[[*self._members.distinct]]
+        if self.member_parts.distinct:  # they keep the mean, in which copies have more weight
+            distinct_eV = energies_eV[[*self.member_parts.distinct]]
             energies_eV = distinct_eV + (energies_eV.mean() - distinct_eV.mean())
-        factor = self._get(lambda: lmp.extract_variable(_FACTOR)) if self._is_model_scaled else 1
+        factor = self.get(lambda: lmp.extract_variable(_FACTOR)) if self._is_model_scaled else 1
         return np.asarray(factor * energies_eV + (self.energy_eV() - factor * driving_eV))
 
-    def _add_part_computes(self, names: Iterable[str]) -> None:
+    def add_part_computes(self, names: Iterable[str]) -> None:
         for name in names:
-            self._do(f"compute {_compute_of(name)} all pair {name}")
+            self.execute(f"compute {_compute_of(name)} all pair {name}")
 
-    def _read_part_energy(self, name: str) -> float:
+    def read_part_energy(self, name: str) -> float:
         """Return the energy of a part of a hybrid style in LAMMPS's unit, without its factor."""
-        return float(self._get(lambda: self._lmp.extract_compute(_compute_of(name), 0, 0)))
+        return float(self.get(lambda: self.lmp.extract_compute(_compute_of(name), 0, 0)))
 
     @property
     def step(self) -> int:
-        return int(self._lmp.extract_global("ntimestep"))
+        return int(self.lmp.extract_global("ntimestep"))
 
     def box(self) -> Array:
         """The current box, shape (9,), as in `Configuration`."""
-        low, high, xy, yz, xz, _, _ = self._lmp.extract_box()
+        low, high, xy, yz, xz, _, _ = self.lmp.extract_box()
         return np.array([*low, *high, xy, xz, yz])
 
     @property
@@ -389,62 +391,62 @@ class Replica:
         return box[3:6] - box[:3]
 
     @property
-    def _volume_A3(self) -> float:
+    def volume_A3(self) -> float:
         return float(math.prod(self.lengths.tolist()))  # numpy would warn if a box has exploded
 
     def configuration(self) -> Configuration:
         """Gather the current configuration on every rank."""
         columns = [
-            self._local("id").astype(np.float64),
-            self._local("type").astype(np.float64),
+            self.local("id").astype(np.float64),
+            self.local("type").astype(np.float64),
             # bits, not numbers: image flags may have 64 of them
-            self._local("image").astype(np.int64).view(np.float64),
-            *(self._local(name) for name in ("x", "v", "f", *self._optional)),
+            self.local("image").astype(np.int64).view(np.float64),
+            *(self.local(name) for name in ("x", "v", "f", *self.optional)),
         ]
-        rows = self._all(np.column_stack(columns))
+        rows = self.all(np.column_stack(columns))
         return Configuration(rows[np.argsort(rows[:, 0]), 1:], self.box())
 
     def place(
         self, configuration: Configuration, velocity_factor: float, forces: bool = True
     ) -> None:
         """Take over a configuration, with scaled velocities and, if `forces`, its forces."""
-        self._put(configuration, velocity_factor)
-        self._do("run 0 post no")
+        self.put(configuration, velocity_factor)
+        self.execute("run 0 post no")
         if forces:
             self._write_forces(configuration.rows[:, F], 0.5 * (1.0 + velocity_factor))
 
-    def _put(self, configuration: Configuration, velocity_factor: float) -> None:
+    def put(self, configuration: Configuration, velocity_factor: float) -> None:
         """Take over the atoms and box of a configuration, without a set-up."""
         # change_box first wraps atoms into the current box, so that box must already be right
         if not np.array_equal(self.box(), configuration.box):
             self._set_box(configuration.box)
-        rows = configuration.rows[np.searchsorted(self.ids, self._local("id"))]
-        self._local("type")[:] = rows[:, TYPE]
-        self._local("image")[:] = np.ascontiguousarray(rows[:, IMAGE]).view(np.int64)
-        self._local("x")[:] = rows[:, X]
-        self._local("v")[:] = rows[:, V] * velocity_factor
+        rows = configuration.rows[np.searchsorted(self.ids, self.local("id"))]
+        self.local("type")[:] = rows[:, TYPE]
+        self.local("image")[:] = np.ascontiguousarray(rows[:, IMAGE]).view(np.int64)
+        self.local("x")[:] = rows[:, X]
+        self.local("v")[:] = rows[:, V] * velocity_factor
         start = MORE
-        for name, width in self._optional.items():
+        for name, width in self.optional.items():
             values = rows[:, start : start + width]
-            self._local(name)[:] = values[:, 0] if width == 1 else values
+            self.local(name)[:] = values[:, 0] if width == 1 else values
             start += width
         if self._own_atoms:
             self._restore_charges(*self._own_atoms)
         # change_box also sends atoms to the ranks that own them, over any distance
         self._set_box(configuration.box)
 
-    def _keep_charges(self) -> None:
+    def keep_charges(self) -> None:
         """Keep the present charges in this state, whichever configuration arrives."""
-        self._own_atoms = self._gather(self._local("type")), self._gather(self._local("q"))
+        self._own_atoms = self.gather(self.local("type")), self.gather(self.local("q"))
 
     def _restore_charges(self, own_types: Array, own_e: Array) -> None:
         """Give each atom the charge that it had in this state, or else that of its new type."""
-        of_type_e = np.zeros(int(self._lmp.extract_setting("ntypes")) + 1)
+        of_type_e = np.zeros(int(self.lmp.extract_setting("ntypes")) + 1)
         of_type_e[own_types.astype(int)] = own_e
-        places = np.searchsorted(self.ids, self._local("id").ravel())
-        types = self._local("type").ravel().astype(int)
+        places = np.searchsorted(self.ids, self.local("id").ravel())
+        types = self.local("type").ravel().astype(int)
         charges_e = np.where(types == own_types[places], own_e[places], of_type_e[types])
-        self._local("q").ravel()[:] = charges_e
+        self.local("q").ravel()[:] = charges_e
 
     def renew_noise(self) -> None:
         """Draw new noise for the next half step, for when the old forces no longer apply.
@@ -454,14 +456,14 @@ class Replica:
         1 − φ of the next, with φ² + (1 − φ)² = 3.
         """
         drawn = self.configuration().rows[:, F]
-        self._do("run 0 post no")
+        self.execute("run 0 post no")
         self._write_forces(drawn, 0.5 * (1.0 + math.sqrt(5.0)))
 
     def _set_box(self, box: Array) -> None:
         words = "x final {:.17g} {:.17g} y final {:.17g} {:.17g} z final {:.17g} {:.17g}"
-        if self._lmp.extract_setting("triclinic"):
+        if self.lmp.extract_setting("triclinic"):
             words += " xy final {:.17g} xz final {:.17g} yz final {:.17g}"
-        self._do(f"change_box all {words} units box".format(*box[[0, 3, 1, 4, 2, 5, 6, 7, 8]]))
+        self.execute(f"change_box all {words} units box".format(*box[[0, 3, 1, 4, 2, 5, 6, 7, 8]]))
 
     def _write_forces(self, forces: Array, weight: float = 1.0) -> None:
         """Set the forces to weight × `forces` (last step) + (1 − weight) × those of the set-up.
@@ -471,23 +473,23 @@ class Replica:
         weight (1 + c)/2 makes both too small by the same fraction (c − 1)/2 in this step. So they
         keep the new temperature up to terms in (c − 1)².
         """
-        previous = forces[np.searchsorted(self.ids, self._local("id"))]
-        current = self._local("f")
+        previous = forces[np.searchsorted(self.ids, self.local("id"))]
+        current = self.local("f")
         current[:] = previous if weight == 1.0 else weight * previous + (1.0 - weight) * current
 
-    def _local(self, name: str) -> npt.NDArray[Any]:
+    def local(self, name: str) -> npt.NDArray[Any]:
         """A per-atom array of this rank's atoms, as a view of LAMMPS's memory."""
-        array = self._lmp.numpy.extract_atom(name)
-        n = int(self._lmp.extract_setting("nlocal"))
+        array = self.lmp.numpy.extract_atom(name)
+        n = int(self.lmp.extract_setting("nlocal"))
         return np.empty((0, 3)) if array is None else array[:n]
 
-    def _gather(self, local_values: npt.NDArray[Any]) -> Array:
+    def gather(self, local_values: npt.NDArray[Any]) -> Array:
         """Return (n,) a number of each atom on all ranks, in the order of the IDs."""
-        ids = self._local("id").ravel()
-        rows = self._all(np.column_stack([ids, local_values.ravel()[: len(ids)]]).astype(float))
+        ids = self.local("id").ravel()
+        rows = self.all(np.column_stack([ids, local_values.ravel()[: len(ids)]]).astype(float))
         return rows[np.argsort(rows[:, 0]), 1]
 
-    def _all(self, local_rows: Array) -> Array:
+    def all(self, local_rows: Array) -> Array:
         """Gather the rows of all ranks of the replica."""
         if self.comm.size == 1:
             return local_rows
@@ -497,56 +499,56 @@ class Replica:
         self.comm.Allgatherv(local_rows, [rows, counts])
         return rows
 
-    def _open(self) -> None:
+    def open(self) -> None:
         from lammps import lammps
 
         announce()
         self.close()
-        self._failed = False
+        self.failed = False
         words = ["-log", "none", "-screen", "none", "-nocite"]
         # -var makes index variables, which override a script's `variable NAME index …`. A command
         # would lose characters beyond ASCII.
         for name, value in self.variables.items():
             words += ["-var", name, variable_text(value)]
         words += self.arguments
-        self._lmp = self._get(lambda: lammps(comm=self.comm, cmdargs=words))
-        if self._lmp.version() < 20250000 and not self._lmp.has_style("pair", "quorum"):
+        self.lmp = self.get(lambda: lammps(comm=self.comm, cmdargs=words))
+        if self.lmp.version() < 20250000 and not self.lmp.has_style("pair", "quorum"):
             self._load_plugin_again()
-        self._do(f"log {path_word(self.log)} append")
-        self._do("echo log")  # the probe reads the echo there, whatever the arguments say
+        self.execute(f"log {path_word(self.log)} append")
+        self.execute("echo log")  # the probe reads the echo there, whatever the arguments say
 
     def _load_plugin_again(self) -> None:
         """LAMMPS of 2024 gives a plugin only to the first instance of a process."""
-        ours = [words for words in self._lmp.available_plugins("") if "quorum" in words[1]]
+        ours = [words for words in self.lmp.available_plugins("") if "quorum" in words[1]]
         if ours and (folder := usable_folder()):
             for style, name in ours:
-                self._do(f"plugin unload {style} {name}")
-            self._do(f"plugin load {path_word(folder / PLUGIN)}")
+                self.execute(f"plugin unload {style} {name}")
+            self.execute(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _provide_plugin(self, commands: str) -> None:
         """Rebuild and load an outdated plugin before the first commands that need it."""
         if not (is_only_rank() and names_plugin(commands)):
             return
-        if not any("quorum" in name for _, name in self._lmp.available_plugins("")):
+        if not any("quorum" in name for _, name in self.lmp.available_plugins("")):
             renew()
             if folder := usable_folder():
-                self._do(f"plugin load {path_word(folder / PLUGIN)}")
+                self.execute(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _set(self, name: str, value: object) -> None:
         self._set_later[name] = value
-        if name in self._lmp.available_ids("variable"):
-            self._do(f"variable {name} delete")
-        self._do(f'variable {name} index "{variable_text(value)}"')
+        if name in self.lmp.available_ids("variable"):
+            self.execute(f"variable {name} delete")
+        self.execute(f'variable {name} index "{variable_text(value)}"')
 
-    def _do(self, command: str) -> None:
+    def execute(self, command: str) -> None:
         self._provide_plugin(command)
-        self._get(lambda: self._lmp.command(command))
+        self.get(lambda: self.lmp.command(command))
 
-    def _get(self, call: Callable[[], Any], where: str = "") -> Any:
+    def get(self, call: Callable[[], Any], where: str = "") -> Any:
         try:
             return call()
         except Exception as error:  # LAMMPS raises the plain class
-            self._failed = True
+            self.failed = True
             lines = [line for line in str(error).splitlines() if line.strip()]
             place = f"{where}: " if where else ""
             if style := re.search(r"Unrecognized (\w+ style 'quorum(/swap|/bias)?')", str(error)):
@@ -560,8 +562,8 @@ class Replica:
                 Problem(f"{place}{self.label}: LAMMPS: {'; '.join(lines)}", f"{self.log} has more")
             ) from error
 
-    def _check(self, script: str) -> None:
-        lmp = self._lmp
+    def check(self, script: str) -> None:
+        lmp = self.lmp
         units = lmp.extract_global("units")
         if units not in LAMMPS_UNITS:
             raise QuorumError(f"{script}: units: got {units}, expected metal or real")
@@ -571,71 +573,71 @@ class Replica:
         for name in ("omega", "angmom", "radius", "ellipsoid"):
             if lmp.extract_setting(f"{name}_flag") == 1:
                 raise QuorumError(f"{script}: atom_style: got atoms with {name}, expected points")
-        if self._uses_kokkos and not self._shares_memory_with_kokkos():
+        if self.uses_kokkos and not self._shares_memory_with_kokkos():
             fact = "KOKKOS keeps its own copy of the atoms on a GPU, or in reduced precision"
             raise QuorumError(f"{fact}; leave out `-k on`, or take a build for CPUs in double")
         if not all(lmp.extract_box()[5]):
             raise QuorumError(f"{script}: boundary: expected p p p, and a vacuum where needed")
-        self._optional = {k: n for k, (flag, n) in _OPTIONAL.items() if lmp.extract_setting(flag)}
+        self.optional = {k: n for k, (flag, n) in _OPTIONAL.items() if lmp.extract_setting(flag)}
 
     @property
-    def _needs_stress(self) -> bool:
+    def needs_stress(self) -> bool:
         """True if the run relies on the stress of its potential."""
         return self.pressure_GPa is not None
 
     @property
-    def _uses_kokkos(self) -> bool:
-        return bool(self._lmp.extract_setting("kokkos_active") == 1)
+    def uses_kokkos(self) -> bool:
+        return bool(self.lmp.extract_setting("kokkos_active") == 1)
 
     def _shares_memory_with_kokkos(self) -> bool:
-        """Return whether KOKKOS computes with the same arrays that `_local` shows."""
-        is_double = self._lmp.accelerator_config["KOKKOS"]["precision"] == ["double"]
-        return bool(is_double and self._lmp.extract_setting("kokkos_ngpus") == 0)
+        """Return whether KOKKOS computes with the same arrays that `local` shows."""
+        is_double = self.lmp.accelerator_config["KOKKOS"]["precision"] == ["double"]
+        return bool(is_double and self.lmp.extract_setting("kokkos_ngpus") == 0)
 
-    def _find_members(self) -> None:
+    def find_members(self) -> None:
         self._vector = self.members.removeprefix("c_")
         for number, name in enumerate(self.members.split()):
-            self._do(f"variable {_MEMBERS}_{number} equal {name}")
+            self.execute(f"variable {_MEMBERS}_{number} equal {name}")
         if self.members:
             return
-        self._keep_lists_whole()
-        if self._scorer:
-            self._do(f"compute {_MEMBERS} all pe pair kspace")
+        self.keep_lists_whole()
+        if self.scorer:
+            self.execute(f"compute {_MEMBERS} all pe pair kspace")
             return
-        if self._members.parts:
-            self._add_part_computes(name for parts in self._members.parts for name in parts)
+        if self.member_parts.parts:
+            self.add_part_computes(name for parts in self.member_parts.parts for name in parts)
             return
         of_model = [x.factor for x in self._list_scaled_parts() if x.name == "quorum"]
         self._is_model_scaled = bool(of_model)
         if of_model:
-            self._evaluate_factor(of_model[0])
+            self.evaluate_factor(of_model[0])
         try:
-            self._do(f"compute {_MEMBERS} all pair quorum")
+            self.execute(f"compute {_MEMBERS} all pair quorum")
             self._vector = _MEMBERS
         except QuorumError as error:
             if "compute pair" not in str(error):  # there is no such pair style
                 raise
-            self._failed = False  # no committee
+            self.failed = False  # no committee
 
-    def _keep_lists_whole(self) -> None:
+    def keep_lists_whole(self) -> None:
         """Avoid that LAMMPS fails to order several equal neighbour lists beside a trimmed one."""
-        if self._members.parts or len(self._evaluate_factors()) > 1:
-            self._do("pair_modify neigh/trim no")
+        if self.member_parts.parts or len(self.evaluate_factors()) > 1:
+            self.execute("pair_modify neigh/trim no")
 
     def _list_scaled_parts(self) -> list[Part]:
-        n_types = int(self._lmp.extract_setting("ntypes"))
-        return [x for x in list_parts(self._pair_commands, n_types) if x.factor != "1"]
+        n_types = int(self.lmp.extract_setting("ntypes"))
+        return [x for x in list_parts(self.pair_commands, n_types) if x.factor != "1"]
 
-    def _evaluate_factors(self) -> dict[Part, float]:
+    def evaluate_factors(self) -> dict[Part, float]:
         """Return the factors of hybrid/scaled that are known, and neither 0 nor 1."""
-        factors = {x: self._evaluate_factor(x.factor) for x in self._list_scaled_parts()}
+        factors = {x: self.evaluate_factor(x.factor) for x in self._list_scaled_parts()}
         return {part: x for part, x in factors.items() if math.isfinite(x) and x not in (0, 1)}
 
-    def _evaluate_factor(self, formula: str, name: str = _FACTOR) -> float:
+    def evaluate_factor(self, formula: str, name: str = _FACTOR) -> float:
         """Set a variable to a formula; return its value, or NaN if that needs a run."""
         try:
-            self._do(f"variable {name} equal {formula}")
-            return float(self._get(lambda: self._lmp.extract_variable(name)))
+            self.execute(f"variable {name} equal {formula}")
+            return float(self.get(lambda: self.lmp.extract_variable(name)))
         except LammpsError:
-            self._failed = False
+            self.failed = False
             return math.nan

@@ -82,12 +82,12 @@ class Watch:
     def __init__(
         self, atoms: Atoms, is_melt: bool, cell_A: Array, sites: Array | None = None
     ) -> None:
-        self._is_melt, self._n_atoms, self._ideal_cell_A = is_melt, len(atoms), atoms.cell.array
-        self._volume_A3 = np.linalg.det(cell_A)
+        self.is_melt, self._n_atoms, self._ideal_cell_A = is_melt, len(atoms), atoms.cell.array
+        self.volume_A3 = np.linalg.det(cell_A)
         self._numbers = wave_numbers(atoms, REACH).astype(int)
         ideal = atoms.get_scaled_positions(wrap=False)
         self._ideal = np.abs(self._waves(ideal))
-        self._sites = ideal if sites is None else sites
+        self.sites = ideal if sites is None else sites
         self._centre = np.zeros(3)
         self._sum_of_waves, self._n_looks = np.zeros(len(self._numbers), dtype=complex), 0
         # S/N of the composition over x (1 − x), for each element
@@ -112,13 +112,13 @@ class Watch:
 
     def displacements(self, scaled: Array, cell_A: Array) -> Array:
         """(N, 3) scaled displacements of a crystal's atoms from their sites, less their mean."""
-        steps = self._find_steps(scaled)
+        steps = self.find_steps(scaled)
         farthest_A = np.linalg.norm(steps @ cell_A, axis=1).max()
-        self.has_strays |= bool(farthest_A > STRAY * self._spacing_A(cell_A))
+        self.has_strays |= bool(farthest_A > STRAY * self.spacing_A(cell_A))
         return steps
 
-    def _find_steps(self, scaled: Array) -> Array:
-        steps = scaled - self._sites - self._centre
+    def find_steps(self, scaled: Array) -> Array:
+        steps = scaled - self.sites - self._centre
         steps -= steps.round()
         self._centre = self._centre + steps.mean(axis=0)
         return np.asarray(steps - steps.mean(axis=0))
@@ -139,13 +139,13 @@ class Watch:
         """Return whether springs may hold this frame; True for a melt."""
         return not (self.has_slid(scaled, cell_A) or self.has_hopped(scaled, cell_A))
 
-    def _spacing_A(self, cell_A: Array) -> float:
+    def spacing_A(self, cell_A: Array) -> float:
         return float(np.linalg.det(cell_A) / self._n_atoms) ** (1 / 3)
 
     def of_volume(self, cell_A: Array, is_settled: bool = True) -> Change:
         """A melt begins loosely packed, and may shrink by any factor until it has settled."""
-        growth = float(np.linalg.det(cell_A) / self._volume_A3)
-        return change_of_volume(max(growth, 1.0) if self._is_melt and not is_settled else growth)
+        growth = float(np.linalg.det(cell_A) / self.volume_A3)
+        return change_of_volume(max(growth, 1.0) if self.is_melt and not is_settled else growth)
 
     def of_drift(self, volumes_A3: Array) -> Change:
         """A bubble that has begun to grow within a block."""
@@ -164,7 +164,7 @@ class Watch:
             if self._n_demixed >= _DEMIXED_LOOKS:
                 return SEPARATES
         waves = self._waves(scaled)
-        if self._is_melt:
+        if self.is_melt:
             limit = min((FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
             return FREEZES if np.abs(waves).max() > limit or self._has_sublattice(scaled) else ""
         self._sum_of_waves += waves * np.exp(-2j * np.pi * self._numbers @ self._centre)
@@ -183,7 +183,7 @@ class Watch:
 
     def measure_strongest_order(self, marks: Array) -> float:
         """Return the largest S of one element on the sites, over that of a random arrangement."""
-        return float(self._n_atoms * self._order(self._sites, marks).max())
+        return float(self._n_atoms * self._order(self.sites, marks).max())
 
     def _has_sublattice(self, scaled: Array) -> bool:
         """True if the atoms of one element have a Bragg peak, as in a superionic crystal."""
@@ -210,7 +210,7 @@ class Watch:
         """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
         parts = [travelled[own] for own in self._elements if own.sum() >= _ATOMS_FOR_FLOW]
         moved_A = min(rms_displacement(part @ cell_A) for part in (travelled, *parts))
-        return DOES_NOT_FLOW if moved_A < _FLOW * self._spacing_A(cell_A) else ""
+        return DOES_NOT_FLOW if moved_A < _FLOW * self.spacing_A(cell_A) else ""
 
 
 def change_of_volume(growth: float) -> Change:

@@ -176,7 +176,7 @@ class LongWaves:
         along = np.einsum("da,ab,db->d", self.axes, sums.rho, self.axes)
         rho = np.append(along.mean(), along)
         if not self.is_linear:
-            return np.array([rho * self._g_factor / abs(self._momenta(one).sum()), rho])
+            return np.array([rho * self._g_factor / abs(self.momenta(one).sum()), rho])
         squares = rho / sums.susceptibility_per_eV if sums.susceptibility_per_eV else 0 * rho
         return np.array([np.sign(squares) * np.sqrt(np.abs(squares)), rho])
 
@@ -186,12 +186,12 @@ class LongWaves:
         relative = on_trace_eV_A2 / (sizes[1, 1:].sum() or 1.0)
         return np.asarray(relative * sizes * [[0.5 if self.is_linear else 1.0], [1.0]])
 
-    def _momenta(self, one: Couplings) -> Array:
+    def momenta(self, one: Couplings) -> Array:
         return np.asarray(self._signs * np.abs(one.moments_muB[0]))
 
     def _site_scatter(self, mean: Couplings, window: Array) -> Array:
         """Standard error of a sum over pairs: an atom acts on both ends of each of its pairs."""
-        momenta = np.abs(self._momenta(mean)) if self.is_linear else self._momenta(mean)
+        momenta = np.abs(self.momenta(mean)) if self.is_linear else self.momenta(mean)
         (i, j), squares_A2 = mean.pairs.T[:2], (compute_pair_vectors_A(mean) ** 2).sum(axis=1)
         terms = window * exchange_eV(mean)[0] * self._signs[i] * self._signs[j] * squares_A2
         on_rho = 2 * np.bincount(i, terms, len(momenta)) * len(momenta) / (terms.sum() or 1.0)

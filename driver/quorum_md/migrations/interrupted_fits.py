@@ -33,7 +33,7 @@ def with_defaults(options: _Options, n_structures: int, version: int) -> _Option
     if version == 2 and training.weight_decay is None:
         plenty = max(1.0, n_structures / FEW_STRUCTURES)
         training = replace(training, weight_decay=_FORMER_WEIGHT_DECAY / plenty**0.5)
-    return replace(options, training=training._for(n_structures))
+    return replace(options, training=training.suit_to(n_structures))
 
 
 def match_training(
@@ -69,8 +69,8 @@ def _describe(
         for part in (entry.species, entry.vectors_A, entry.forces_eV_A, entry.virial_eV):
             digest.update(part.tobytes())
         digest.update(np.array([entry.energy_eV, weight]).tobytes())
-        if entry._label_weights != (1, 1, 1):
-            digest.update(np.array(entry._label_weights).tobytes())
+        if entry.label_weights != (1, 1, 1):
+            digest.update(np.array(entry.label_weights).tobytes())
     return Kept(Path(path), digest.hexdigest(), version)
 
 

@@ -19,6 +19,8 @@ class Restorable:
         is_lacking = False
         declared: tuple[Field[Any], ...] = fields(self) if is_dataclass(self) else ()
         for field in declared:
+            if f"_{field.name}" in own:  # up to 0.7.0, fields for the package had an underscore
+                own[field.name] = own.pop(f"_{field.name}")
             if field.name in own:
                 continue
             is_lacking = True
@@ -27,8 +29,8 @@ class Restorable:
             elif field.default is not MISSING:
                 own[field.name] = field.default
         if is_lacking:
-            self._derive_fields()
+            self.derive_fields()
 
-    def _derive_fields(self) -> None:
+    def derive_fields(self) -> None:
         if hasattr(self, "__post_init__"):
             self.__post_init__()

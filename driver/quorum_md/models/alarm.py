@@ -198,18 +198,18 @@ class DynamicsWatch:
 
     def __init__(self, alarm: Alarm) -> None:
         self._alarm, self._history = alarm, History()
-        self._step, self._positions, self._momenta = -1, b"", b""  # bytes are quickest to compare
+        self.step, self._positions, self.momenta = -1, b"", b""  # bytes are quickest to compare
 
     def __call__(self, atoms: Atoms, atom_member_energies_eV: Array | None) -> None:
         """Follow the run by one more structure that was evaluated."""
         momenta, positions = atoms.arrays.get("momenta"), atoms.arrays["positions"].tobytes()
         if momenta is None:
-            self._step, self._positions = -1, b""
+            self.step, self._positions = -1, b""
         if momenta is None or positions == self._positions:
             return
-        old_positions, old_momenta = self._positions, self._momenta
-        self._step, self._positions, self._momenta = self._step + 1, positions, momenta.tobytes()
-        if self._step % EVERY or not self._step or self._momenta == old_momenta:
+        old_positions, old_momenta = self._positions, self.momenta
+        self.step, self._positions, self.momenta = self.step + 1, positions, momenta.tobytes()
+        if self.step % EVERY or not self.step or self.momenta == old_momenta:
             return
         places = Places(1)
         places.add(np.frombuffer(old_positions))
@@ -217,4 +217,4 @@ class DynamicsWatch:
         if places.are_new():
             look = self._alarm.look(atoms, atom_member_energies_eV)
             if self._history.is_outside(look):
-                self._alarm.sound(atoms, look, self._step)
+                self._alarm.sound(atoms, look, self.step)

@@ -19,7 +19,7 @@ class _Potential(Protocol):
 
     name: str
     has_virial: bool
-    _data_range: DataRange | None
+    data_range: DataRange | None
 
     def evaluate(
         self, structures: Atoms, *, forces: bool, virial: bool, member_energies: bool
@@ -57,7 +57,7 @@ class QuorumCalculator(Calculator):
         super().__init__(**kwargs)
         self.results: dict[str, Any] = {}
         self.potential = potential
-        alarm = alarm_of(potential.name, potential._data_range, outside)
+        alarm = alarm_of(potential.name, potential.data_range, outside)
         self._watch = alarm and DynamicsWatch(alarm)
 
     def check_state(self, atoms: Atoms, tol: float = 1e-15) -> list[str]:

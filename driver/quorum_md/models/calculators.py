@@ -54,7 +54,7 @@ class AsePotential(Potential):
             raise QuorumError(f"{self.name} gives only the mean of its models; list one for each")
 
     def calculator(self, outside: str = "warn", members: bool = True) -> Any:
-        alarm_of(self.name, self._data_range, outside)  # refuses what it cannot do
+        alarm_of(self.name, self.data_range, outside)  # refuses what it cannot do
         return self.calculator_
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
@@ -217,12 +217,12 @@ class JoinedPotential(Potential):
                 raise QuorumError(f"{part.name} has a weighted baseline already; add it last")
         self.parts, self.weighting = list(parts), weighting
         self.n_members = sum(p.n_members for p in parts)
-        self._offsets_eV = np.zeros((119, self.n_members))  # for each column
+        self.offsets_eV = np.zeros((119, self.n_members))  # for each column
         if offsets_eV is not None:
-            self._offsets_eV[:, -1] = offsets_eV
+            self.offsets_eV[:, -1] = offsets_eV
         self._compared: set[bytes] = set()  # compositions for which `_compare` was done
         self._seeks_copies = weighting is None
-        self._aligned: set[int] = set()  # elements for which `_align` was done
+        self._aligned: set[int] = set()  # elements for which `align` was done
         if weighting is not None:
             self.n_members -= 1
             if (n := parts[-1].n_members) != 1:
@@ -235,16 +235,14 @@ class JoinedPotential(Potential):
         self.species = tuple(sorted(common, key=atomic_numbers.__getitem__))
         self.interaction_range_A = max(p.interaction_range_A for p in parts)
         self.name = " + ".join(p.name for p in parts)
-        self._files = tuple(file for p in parts for file in p._files)
+        self.files = tuple(file for p in parts for file in p.files)
         self.has_virial = all(p.has_virial for p in parts)
-        self._has_remainders = weighting is None and any(p._has_remainders for p in parts)
+        self.has_remainders = weighting is None and any(p.has_remainders for p in parts)
         self.digest = hashlib.sha256(" ".join(p.digest for p in parts).encode()).hexdigest()
-        if len({None if p._charges_e is None else p._charges_e.tobytes() for p in parts}) == 1:
-            self._charges_e = parts[0]._charges_e
+        if len({None if p.charges_e is None else p.charges_e.tobytes() for p in parts}) == 1:
+            self.charges_e = parts[0].charges_e
         # also with a baseline, which does not take over where the members agree and are wrong
-        self._data_range = common_range(
-            [p._data_range for p in (parts[:-1] if weighting else parts)]
-        )
+        self.data_range = common_range([p.data_range for p in (parts[:-1] if weighting else parts)])
 
     @property
     def member_names(self) -> tuple[str, ...]:
@@ -253,17 +251,17 @@ class JoinedPotential(Potential):
         return names if len({*names}) == self.n_members else ()
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        return self._join(structures, [p.forward(structures, gradients) for p in self.parts])
+        return self.join(structures, [p.forward(structures, gradients) for p in self.parts])
 
-    def _join(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> Evaluation:
+    def join(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> Evaluation:
         """Return the columns of the committee, from an evaluation of each part."""
         if self._seeks_copies and len(structures[0]) > 1:  # all may agree on a single atom
             self._warn_of_copies(parts)
         if self.aligns:
-            self._align(structures)
+            self.align(structures)
         elif self.weighting is None:
             self._compare(structures, parts)
-        shifts = [self._offsets_eV[atoms.numbers] for atoms in structures]
+        shifts = [self.offsets_eV[atoms.numbers] for atoms in structures]
         energies = np.concatenate([part.energies_eV for part in parts], axis=1)
         energies += [shift.sum(axis=0) for shift in shifts]
         tables = [part.atom_energies_eV for part in parts if part.atom_energies_eV is not None]
@@ -274,8 +272,8 @@ class JoinedPotential(Potential):
 
         return Evaluation(energies, atom_energies, partial(joined_gradient, parts))
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        parts = [p._remainders(structures, gradients) for p in self.parts]
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        parts = [p.remainders(structures, gradients) for p in self.parts]
         energies = np.concatenate([part.energies_eV for part in parts], axis=1)
         return Evaluation(energies, None, partial(joined_gradient, parts))
 
@@ -301,7 +299,7 @@ class JoinedPotential(Potential):
                 )
             self._compared.add(composition)
 
-    def _align(self, structures: Sequence[Atoms]) -> None:
+    def align(self, structures: Sequence[Atoms]) -> None:
         """Find the offsets of all elements that the members know, or that are in the structures."""
         elements = {atomic_numbers[symbol] for symbol in self.species}
         if not elements:
@@ -310,7 +308,7 @@ class JoinedPotential(Potential):
             crystal = elemental_crystal(number)
             energies = [p.forward([crystal], False).energies_eV.mean() for p in self.parts]
             shifts = (energies[0] - np.array(energies)) / len(crystal)
-            self._offsets_eV[number] = np.repeat(shifts, [p.n_members for p in self.parts])
+            self.offsets_eV[number] = np.repeat(shifts, [p.n_members for p in self.parts])
             self._aligned.add(number)
 
     def frozen(self, atoms: Atoms) -> Frozen:
@@ -318,9 +316,9 @@ class JoinedPotential(Potential):
         if any(part.near is None for part in parts):
             return Frozen(self, atoms)
         if self.aligns:
-            self._align([atoms])
+            self.align([atoms])
         near = near_rows(atoms, self.interaction_range_A)
-        return JoinedFrozen(self, parts, near, self._offsets_eV)
+        return JoinedFrozen(self, parts, near, self.offsets_eV)
 
 
 # --- Python files that define members -------------------------------------------------------------

@@ -278,9 +278,9 @@ def assemble(
     }
     notes.pop(RANGE_KEY, None)
     if len(parts) == 1 and weighting is None:  # the same members, with their deviations scaled
-        notes |= as_metadata(parts[0]._data_range, alpha)
+        notes |= as_metadata(parts[0].data_range, alpha)
     else:
-        notes |= as_metadata(joined._data_range, 0.0)
+        notes |= as_metadata(joined.data_range, 0.0)
     if alpha_error is not None:
         notes[ALPHA_ERROR_KEY] = repr(alpha_error * scaled)
     if weighting is not None:

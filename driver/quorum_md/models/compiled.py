@@ -224,11 +224,11 @@ class CompiledPotential(Potential):
         self.dtype = str(parameters["dtype"])
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
         self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
-        self._data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
-        self._has_remainders, self._parameters = "remainder_weights" in parameters, parameters
+        self.data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
+        self.has_remainders, self._parameters = "remainder_weights" in parameters, parameters
         self._displaced_kernels: dict[bytes, DensityKernel] = {}
         if "charges_e" in parameters:
-            self._charges_e, self._ewald = parameters["charges_e"], Ewald(self.cutoff_A)
+            self.charges_e, self._ewald = parameters["charges_e"], Ewald(self.cutoff_A)
             self.interaction_range_A = math.inf
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -250,15 +250,15 @@ class CompiledPotential(Potential):
 
         tables = [rows for rows, _, _ in of_mean]
         evaluation = Evaluation(np.array([rows.sum(axis=0) for rows in tables]), tables, gradient)
-        if self._charges_e is None:
+        if self.charges_e is None:
             return evaluation
-        charged = [(atoms, self._charges_e[atoms.numbers]) for atoms in structures]
+        charged = [(atoms, self.charges_e[atoms.numbers]) for atoms in structures]
         parts = [self._ewald(*both, gradients, slot) for slot, both in enumerate(charged)]
-        return evaluation._with_shared(parts)
+        return evaluation.with_shared(parts)
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        if not self._has_remainders:
-            return super()._remainders(structures, gradients)
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        if not self.has_remainders:
+            return super().remainders(structures, gradients)
 
         def displaced(slot: int, factors: Array) -> Results:
             return self._displaced(factors).of_atoms(structures[slot], slot)(np.ones(1))
@@ -281,7 +281,7 @@ class CompiledPotential(Potential):
         return self._displaced_kernels[key]
 
     def frozen(self, atoms: Atoms) -> Frozen:
-        return _FrozenKernel(self, atoms) if self._charges_e is None else Frozen(self, atoms)
+        return _FrozenKernel(self, atoms) if self.charges_e is None else Frozen(self, atoms)
 
 
 class _FrozenKernel(Frozen):
@@ -342,7 +342,7 @@ def open_file(
 
 def needs_kspace(path: Path) -> bool:
     """True for a file whose charges `pair_style quorum` leaves to the kspace_style of LAMMPS."""
-    return may_have_charges(path) and open_file(path)._charges_e is not None
+    return may_have_charges(path) and open_file(path).charges_e is not None
 
 
 def import_metatensor() -> None:
@@ -374,7 +374,7 @@ def compiled(potential: MetatomicPotential) -> Potential:
     if not _agree(by_kernel, potential):
         return potential
     content = io.BytesIO()
-    if by_kernel._has_remainders:  # they are most of the file
+    if by_kernel.has_remainders:  # they are most of the file
         parameters["remainder_weights"] = parameters["remainder_weights"].astype(potential.dtype)
     np.savez(content, **parameters)
     with suppress(QuorumError, OSError):  # with a read-only home, the next start imports torch

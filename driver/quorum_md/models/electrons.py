@@ -249,7 +249,7 @@ def with_hot_electrons(
         dtype="float64",
     )
     name = f"{energy.name} with electrons at {temperature_K:g} K"
-    notes = as_metadata(energy._data_range, 0.0) | carried(energy.metadata.extra)
+    notes = as_metadata(energy.data_range, 0.0) | carried(energy.metadata.extra)
     metadata = mta.ModelMetadata(name=name, extra=notes)
     with quiet_metatomic():
         return mta.AtomisticModel(module.eval(), metadata, capabilities)

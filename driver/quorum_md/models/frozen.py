@@ -284,7 +284,7 @@ class LocalEnergies:
             questions = []
             for part in parts:
                 sites, numbers = zip(*part, strict=True)
-                centers = np.array(sorted(self._touched(part)), dtype=np.int64)
+                centers = np.array(sorted(self.touched(part)), dtype=np.int64)
                 questions.append(Question(centers, sites, numbers))
             if self._stale:
                 stale = np.array(sorted(self._stale), dtype=np.int64)
@@ -306,7 +306,7 @@ class LocalEnergies:
         wasted, self._wasted = self._wasted, 0
         return wasted
 
-    def _touched(self, change: Change) -> frozenset[int]:
+    def touched(self, change: Change) -> frozenset[int]:
         """Atoms whose energies change."""
         return frozenset().union(*(self.near(site) for site, _ in change))
 
@@ -321,7 +321,7 @@ class LocalEnergies:
         self._applied += 1
         self.totals_eV = self.totals_eV + self.difference_eV(change)
         self.numbers = self._changed(change)
-        touched = self._touched(change) if self.local or self._estimating else frozenset()
+        touched = self.touched(change) if self.local or self._estimating else frozenset()
         self._time += 1
         for center in touched:
             self._touched_at[center] = self._time

@@ -128,7 +128,7 @@ def _load_file(
         members, align, files = members_of_file(path)
         potential = load_quietly(members, device, dtype, extensions)
         potential.aligns = potential.aligns or align
-        potential._files += (*files,)
+        potential.files += (*files,)
         # with the models: the same file of members may be used with other weights
         parts = [potential.digest, *sorted({sha256_of(file) for file in files})]
         potential.digest = hashlib.sha256(path.read_bytes() + "".join(parts).encode()).hexdigest()
@@ -136,7 +136,7 @@ def _load_file(
         potential = open_file(path, device, dtype, extensions)
     if path.suffix in (".model", ".py"):
         potential.name = str(path)
-    potential._files = (*dict.fromkeys([str(path.absolute()), *potential._files]),)
+    potential.files = (*dict.fromkeys([str(path.absolute()), *potential.files]),)
     return potential
 
 
@@ -152,7 +152,7 @@ def several(source: str | Path) -> list[str]:
 def list_files_behind(source: str, potential: Potential) -> list[str]:
     """Return the files of a pattern, or the weights of a Python file, as relative paths."""
     is_one_file = several(source) == [source]
-    return [*dict.fromkeys(map(os.path.relpath, potential._files[is_one_file:]))]
+    return [*dict.fromkeys(map(os.path.relpath, potential.files[is_one_file:]))]
 
 
 # --- Other outputs --------------------------------------------------------------------------------

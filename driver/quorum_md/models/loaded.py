@@ -38,8 +38,8 @@ class LoadedModel:
             _loading.remove(self)
         for name in {*sys.modules} - former_modules:  # only their bytecode may have been opened
             self._read.add(str(getattr(sys.modules[name], "__dict__", {}).get("__file__")))
-        self.potential._files = tuple(x for x in self.potential._files if x not in self._written)
-        self._read = _select_own(self._read - self._written) | {*self.potential._files}
+        self.potential.files = tuple(x for x in self.potential.files if x not in self._written)
+        self._read = _select_own(self._read - self._written) | {*self.potential.files}
         self._patterns = _select_own(self._patterns)
         self._stamps = self._read_stamps()
 

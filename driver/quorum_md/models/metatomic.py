@@ -186,7 +186,7 @@ class MetatomicPotential(SystemPotential):
         self.species = tuple(chemical_symbols[z] for z in sorted(capabilities.atomic_types))
         self.requests = self.model.requested_neighbor_lists()
         lists = [(r.engine_cutoff("angstrom"), r.full_list) for r in self.requests]
-        self._neighbours = Neighbours(lists)
+        self.neighbours = Neighbours(lists)
         self.cutoffs_A = tuple(sorted({cutoff for cutoff, _ in lists}))
         self.cutoff_A = max(self.cutoffs_A, default=0.0)
         if inputs := self.model.requested_inputs(use_new_names=True):
@@ -200,11 +200,11 @@ class MetatomicPotential(SystemPotential):
         if sigma is not None:
             self.weighting = WeightedBaseline(float(sigma))
             self.output_names.append(BASELINE_OUTPUT)
-        self._has_remainders = REMAINDERS in capabilities.outputs
+        self.has_remainders = REMAINDERS in capabilities.outputs
         if cutoff_A := built_in_cutoff_A(self.model.module):
-            self._data_range = of_file(self.metadata.extra, cutoff_A)
+            self.data_range = of_file(self.metadata.extra, cutoff_A)
         if (charges_e := charges_of(self.model.module)) is not None:
-            self._charges_e = np.array(charges_e)
+            self.charges_e = np.array(charges_e)
         self.declared_range_A = capabilities.engine_interaction_range("angstrom")
         if extension_names(self.path):
             check_gradient(self)

@@ -78,12 +78,12 @@ class OneDrives(Potential):
     In a calibrated committee, that member drives without its calibration.
     """
 
-    _has_remainders = True
+    has_remainders = True
 
     def __init__(self, committee: JoinedPotential, member: int) -> None:
         self._committee = committee
         self.driver = committee.parts[member]
-        self._offsets_eV = committee._offsets_eV[:, member : member + 1]  # filled by alignment
+        self._offsets_eV = committee.offsets_eV[:, member : member + 1]  # filled by alignment
         self._last: tuple[list[bytes], Evaluation] | None = None
         self.name = committee.name
         self.digest = committee.digest
@@ -91,12 +91,12 @@ class OneDrives(Potential):
         self.species = committee.species
         self.interaction_range_A = committee.interaction_range_A
         self.has_virial = self.driver.has_virial
-        self._data_range = committee._data_range
-        self._charges_e = committee._charges_e
+        self.data_range = committee.data_range
+        self.charges_e = committee.charges_e
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         if self._committee.aligns:
-            self._committee._align(structures)
+            self._committee.align(structures)
         own = self.driver.forward(structures, gradients)
         self._last = _identify(structures), own
         tables = own.atom_energies_eV and [
@@ -109,7 +109,7 @@ class OneDrives(Potential):
             lambda factors: own.gradient(factors.sum(axis=1, keepdims=True)),
         )
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         assert not gradients, "the engines refuse forces of the members"
         if self._last and self._last[0] == _identify(structures):
             own = self._last[1]
@@ -117,7 +117,7 @@ class OneDrives(Potential):
             own = self.driver.forward(structures, False)
         members = self._committee.parts
         parts = [own if x is self.driver else x.forward(structures, False) for x in members]
-        joined = self._committee._join(structures, parts)
+        joined = self._committee.join(structures, parts)
         self.check_finite(joined.energies_eV)
         gaps_eV = joined.energies_eV - self._add_offsets(structures, own)
         return Evaluation(gaps_eV, None, joined.gradient)
@@ -131,7 +131,7 @@ class OneDrives(Potential):
         if own.near is None:
             return Frozen(self, atoms)
         if self._committee.aligns:
-            self._committee._align([atoms])
+            self._committee.align([atoms])
         return _RepeatedFrozen(self, [own], own.near, self._offsets_eV)
 
 
@@ -180,7 +180,7 @@ class OneMember(Potential):
         self.species = committee.species
         self.interaction_range_A = committee.interaction_range_A
         self.has_virial = committee.has_virial
-        self._files = committee._files
+        self.files = committee.files
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         committee = self._committee
@@ -189,8 +189,8 @@ class OneMember(Potential):
             energies_eV = own.energies_eV + self._sum_offsets_eV(structures)
             return Evaluation(energies_eV, None, own.gradient)
         parts = [committee.forward(structures, gradients)]
-        if committee._has_remainders:
-            parts.append(committee._remainders(structures, gradients))
+        if committee.has_remainders:
+            parts.append(committee.remainders(structures, gradients))
         # the members are linear in the columns, of which the last may be a baseline
         weights = committee.members_eV(np.eye(parts[0].energies_eV.shape[1]))[:, [self._number]]
 
@@ -209,8 +209,8 @@ class OneMember(Potential):
         if not isinstance(committee, JoinedPotential):
             return np.zeros((len(structures), 1))
         if committee.aligns:
-            committee._align(structures)
-        offsets_eV = committee._offsets_eV[:, [self._number]]
+            committee.align(structures)
+        offsets_eV = committee.offsets_eV[:, [self._number]]
         return np.array([offsets_eV[atoms.numbers].sum(axis=0) for atoms in structures])
 
 

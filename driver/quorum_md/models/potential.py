@@ -99,10 +99,10 @@ class Potential(ABC):
     digest: str = ""
     aligns: bool = False
     # range of the training data, for the alarm of runs; only the built-in potential has one
-    _data_range: DataRange | None = None
-    _charges_e: Array | None = None  # (119,) by atomic number, of the built-in potential
-    _has_remainders: bool = False  # see `_remainders`
-    _files: tuple[str, ...] = ()  # absolute paths of those that it was loaded from
+    data_range: DataRange | None = None
+    charges_e: Array | None = None  # (119,) by atomic number, of the built-in potential
+    has_remainders: bool = False  # see `remainders`
+    files: tuple[str, ...] = ()  # absolute paths of those that it was loaded from
     _offsets_seen: bool = False
     _background_seen: bool = False
 
@@ -115,7 +115,7 @@ class Potential(ABC):
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """Energies of all columns for all structures, in one call of the model."""
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """The members' total energies less the columns of `forward`.
 
         Members that differ in all weights have them, and those of `OneDrives`. They cost as much
@@ -156,10 +156,10 @@ class Potential(ABC):
 
     def _check_charges(self, atoms: Atoms, where: str) -> None:
         """Refuse a slab, and warn once of a periodic cell that is not neutral."""
-        if self._charges_e is None:
+        if self.charges_e is None:
             return
         check_boundaries(atoms, where)
-        total_e = float(self._charges_e[atoms.numbers].sum())
+        total_e = float(self.charges_e[atoms.numbers].sum())
         if abs(total_e) > NEUTRAL_E and atoms.pbc.all() and not self._background_seen:
             self._background_seen = True
             warn(
@@ -226,10 +226,10 @@ class Potential(ABC):
         of_mean = evaluation.gradient(cotangents) if wants_mean else ([], [])
         self.check_finite(of_mean[0])
         of_members, remainders = [], None
-        if self._has_remainders and (member_energies or wants_members):
-            remainders = self._remainders(structures, wants_members)
+        if self.has_remainders and (member_energies or wants_members):
+            remainders = self.remainders(structures, wants_members)
             members = members + remainders.energies_eV
-        elif self._has_remainders:
+        elif self.has_remainders:
             members = np.full_like(members, np.nan)
         for k in range(self.n_members if wants_members else 0):
             factors = np.zeros_like(columns)
@@ -347,11 +347,11 @@ class Frozen:
 
     def __init__(self, potential: Potential, atoms: Atoms):
         self.potential, self.n_atoms = potential, len(atoms)
-        self._atoms = atoms.copy()
+        self.atoms = atoms.copy()
 
     def totals(self, numbers: Integers) -> Array:
         """(B, M) total energies in eV of the structure with the elements ``numbers`` (B, N)."""
-        structures = [self._atoms.copy() for _ in np.atleast_2d(numbers)]
+        structures = [self.atoms.copy() for _ in np.atleast_2d(numbers)]
         for atoms, row in zip(structures, np.atleast_2d(numbers), strict=True):
             atoms.numbers = row
         self.potential.check(structures[:1])

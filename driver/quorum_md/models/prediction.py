@@ -65,7 +65,7 @@ class Evaluation(Restorable):
     # for each structure. It works only if the evaluation was made with gradients.
     gradient: Callable[[Array], tuple[list[Array], list[Array]]]
 
-    def _with_shared(self, parts: Sequence[tuple[Array, Array, Array]]) -> Evaluation:
+    def with_shared(self, parts: Sequence[tuple[Array, Array, Array]]) -> Evaluation:
         """Add a term to all columns: for each structure its energies (n,), forces and virial."""
         energies, forces, virials = zip(*parts, strict=True)
 

@@ -44,7 +44,7 @@ class ScaledPotential(JoinedPotential):
     def __init__(self, potential: Potential, calibrated: Calibrated) -> None:
         is_plain = type(potential) is JoinedPotential and potential.weighting is None
         super().__init__(potential.parts if is_plain else [potential])  # type: ignore[attr-defined]
-        self._files = potential._files
+        self.files = potential.files
         self.aligns, self.calibrated = potential.aligns, calibrated
 
     @property
@@ -56,11 +56,11 @@ class ScaledPotential(JoinedPotential):
         mean = columns.mean(axis=-1, keepdims=True)
         return mean + self.calibrated.alpha * (columns - mean)
 
-    def _join(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> Evaluation:
-        return self._scaled_evaluation(super()._join(structures, parts))
+    def join(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> Evaluation:
+        return self._scaled_evaluation(super().join(structures, parts))
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        return self._scaled_evaluation(super()._remainders(structures, gradients))
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        return self._scaled_evaluation(super().remainders(structures, gradients))
 
     def _scaled_evaluation(self, plain: Evaluation) -> Evaluation:
         tables = plain.atom_energies_eV

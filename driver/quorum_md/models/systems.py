@@ -144,7 +144,7 @@ class SystemPotential(Potential):
     device: torch.device
     dtype: str
     requests: list[NeighborListOptions]
-    _neighbours: Neighbours
+    neighbours: Neighbours
     output_names: list[str]  # output with the members, and that of the baseline if there is one
     cutoffs_A: tuple[float, ...]  # cutoffs of the neighbour lists
     cutoff_A: float  # the longest of them
@@ -169,7 +169,7 @@ class SystemPotential(Potential):
         self, structures: Sequence[Atoms], gradients: bool, neighbours: Any = None
     ) -> SystemBatch:
         """Make the systems of some structures, with their neighbour lists, for `run`."""
-        options = neighbours or self._neighbours, DTYPES[self.dtype], self.device, gradients
+        options = neighbours or self.neighbours, DTYPES[self.dtype], self.device, gradients
         return SystemBatch(structures, self.requests, *options)
 
     def frozen(self, atoms: Atoms) -> Frozen:
@@ -183,9 +183,9 @@ class SystemPotential(Potential):
         tables = [r.detach().cpu().numpy() for r in rows] if self.per_atom else None
         return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
 
-    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        if not self._has_remainders:
-            return super()._remainders(structures, gradients)
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        if not self.has_remainders:
+            return super().remainders(structures, gradients)
         with torch.set_grad_enabled(gradients):
             batch = self.batch(structures, gradients)
             totals = self.run(batch.systems, [REMAINDERS], False, None)[REMAINDERS].values.double()
@@ -277,8 +277,8 @@ class FrozenMetatomic(Frozen):
             n_atoms += len(copied)
         joined = [[np.concatenate(part) for part in zip(*parts, strict=True)] for parts in lists]
         known = SimpleNamespace(compute=lambda slot, number, atoms: joined[number])
-        box = {"cell": self._atoms.cell, "pbc": self._atoms.pbc}
-        places = self._atoms.positions[np.concatenate(atoms)]
+        box = {"cell": self.atoms.cell, "pbc": self.atoms.pbc}
+        places = self.atoms.positions[np.concatenate(atoms)]
         copies = Atoms(numbers=np.concatenate(types), positions=places, **box)
         with torch.no_grad():
             systems = self.potential.batch([copies], False, known).systems

@@ -370,7 +370,7 @@ def _one_pass(
             if first.centroid and name not in _OF_CELL and build not in MOVING:
                 sentence = "of centroids; with several beads atoms spread more: give these"
                 series = replace(series, notes=(*series.notes, sentence))
-            series._check_defined(np.arange(len(values)), anywhere=recipe.finish is None)
+            series.check_defined(np.arange(len(values)), anywhere=recipe.finish is None)
             if recipe.finish is not None:
                 series = recipe.finish(series)
         if len(used) < len(rows):

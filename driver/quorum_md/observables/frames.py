@@ -83,10 +83,10 @@ class Series(PlainText):
         own_rows, rows = match_steps(
             (f"{self.name}: the trajectory", self.steps), ("the member energies", run_steps)
         )
-        self._check_defined(own_rows)
+        self.check_defined(own_rows)
         return rows, self.values[own_rows]
 
-    def _check_defined(self, rows: NDArray[np.intp], *, anywhere: bool = False) -> None:
+    def check_defined(self, rows: NDArray[np.intp], *, anywhere: bool = False) -> None:
         """Raise `QuorumError` unless all of these rows have a value; with `anywhere`, one."""
         if not self.undefined:
             return

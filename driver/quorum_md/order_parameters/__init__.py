@@ -59,7 +59,7 @@ class Statement:
     words: list[str]  # keywords with their values, without outer braces
 
     @property
-    def _place(self) -> str:
+    def place(self) -> str:
         """File and line, for a message. A statement that was added to a file has no line."""
         return f"{self.file}, line {self.line}" if self.line else self.file
 
@@ -110,7 +110,7 @@ class PlumedInput:
         self.names: list[str] = parsed["names"]
         self.needs_kernel: str = parsed["needs_kernel"]
         # the first thing for which the native backend only stands in, if there is one
-        self._prefers_kernel: str = parsed["prefers_kernel"]
+        self.prefers_kernel: str = parsed["prefers_kernel"]
         self._unwritten: list[str] = parsed["unwritten"]
         self._centres = parsed["centres"]
         length_nm, energy_kJ_mol, natural = parsed["units"] or (math.nan, math.nan, False)
@@ -142,12 +142,12 @@ class PlumedInput:
 
     def check_cutoffs(self, atoms: Atoms) -> None:
         """Raise if a cutoff exceeds half the distance of images: PLUMED counts only one image."""
-        if not (self.needs_kernel or self._prefers_kernel):
+        if not (self.needs_kernel or self.prefers_kernel):
             self._call("check_box", atoms)
 
-    def _takes_kernel(self) -> bool:
+    def takes_kernel(self) -> bool:
         """True if the kernel is the default backend, by the rule of `fix quorum/bias`."""
-        kernel = find_kernel() if self.needs_kernel or self._prefers_kernel else None
+        kernel = find_kernel() if self.needs_kernel or self.prefers_kernel else None
         if kernel is None:
             return False
         return bool(self.needs_kernel) or _find_lacking(kernel, self.statements) is None
@@ -248,13 +248,13 @@ class KernelVariables:
         for line in parsed.statements:
             if read_only and line.action == "PLUMED":
                 raise QuorumError(
-                    f"{line._place}: [PLUMED] runs another input, which may "
+                    f"{line.place}: [PLUMED] runs another input, which may "
                     "replace files of a run; give that input itself, or INCLUDE it"
                 )
             turned = [x for x in line.words if x.upper().startswith(("PHI=", "PSI=", "THETA="))]
             if line.action == "FCCUBIC" and turned:
                 raise QuorumError(
-                    f"{line._place}: PLUMED 2.10 ignores {turned[0]}; use backend native"
+                    f"{line.place}: PLUMED 2.10 ignores {turned[0]}; use backend native"
                 )
         self.natural = parsed.natural
         left_out = ("PRINT", "FLUSH", *(["UNITS"] if self.natural else []))
@@ -264,7 +264,7 @@ class KernelVariables:
             if line.action not in left_out and not (read_only and only_writes(line.action))
         ]
         self._names = [name for name in parsed.names if name[0] != "@"]
-        if parsed.needs_kernel or parsed._prefers_kernel:
+        if parsed.needs_kernel or parsed.prefers_kernel:
             words = [x for line in parsed.statements if line.action == "PRINT" for x in line.words]
             listed = [x[4:].replace(",", " ") for x in words if x.upper().startswith("ARG=")]
             printed = [*dict.fromkeys(name for text in listed for name in text.split())]
@@ -299,7 +299,7 @@ class KernelVariables:
             self._start(len(atoms))
         forces, virial, bias = np.zeros((len(atoms), 3)), np.zeros((3, 3)), np.zeros(1)
         arguments = {  # PLUMED keeps the addresses until it has calculated
-            "setStep": self._step,
+            "setStep": self.step,
             "setMasses": atoms.get_masses(),
             "setPositions": np.ascontiguousarray(atoms.positions, dtype=np.float64),
             "setForces": forces,
@@ -313,8 +313,8 @@ class KernelVariables:
             self._run(command, value)
         self._run("calc")
         self._run("getBias", bias)
-        self._step += 1
-        values = self._values()
+        self.step += 1
+        values = self.values()
         invalid = [name for name, value in values.items() if not np.isfinite(value)]
         if invalid or not np.isfinite(forces).all():
             advice = "; if it needs charges, give the structures initial_charges"
@@ -338,7 +338,7 @@ class KernelVariables:
             if self._end_kernel:
                 self._end_kernel()
             self._end_kernel = weakref.finalize(self, self._plumed.finalize)
-        self._n_atoms, self._step = n_atoms, 0
+        self._n_atoms, self.step = n_atoms, 0
         self._read, self._fields = 0, list[str]()  # offset and columns of the file of values
         self._run("setRealPrecision", 8)
         if self.natural:
@@ -370,7 +370,7 @@ class KernelVariables:
         except Exception as error:
             place = self._input.file
             if where is not None:
-                place = f"{where._place}: [{where.action}]"
+                place = f"{where.place}: [{where.action}]"
                 self._check_action(where)
             inner: BaseException = error
             while inner.__cause__ is not None:
@@ -384,12 +384,12 @@ class KernelVariables:
         assert self._kernel is not None
         if _find_lacking(self._kernel, [line]) is None:
             return
-        lack = f"{line._place}: the kernel has no action {line.action}; check its spelling, or"
+        lack = f"{line.place}: the kernel has no action {line.action}; check its spelling, or"
         if cause := self._input.needs_kernel.removesuffix("; set PLUMED_KERNEL"):
             raise QuorumError(f"{cause}; but {lack} build PLUMED with --enable-modules=all")
         raise QuorumError(f"{lack} take backend native")
 
-    def _values(self) -> dict[str, float]:
+    def values(self) -> dict[str, float]:
         """The last row that PRINT wrote, under the requested names if there is one per column."""
         if not self._names:
             return {}
@@ -441,7 +441,7 @@ def open_variables(
     """
     if backend != "plumed":
         native = PlumedInput(path)
-        if backend == "native" or not native._takes_kernel():
+        if backend == "native" or not native.takes_kernel():
             if native.needs_kernel:
                 # with `backend native`, fix quorum/bias gives the same sentence
                 hint = "" if backend == "native" else _suggest_action(native.statements)

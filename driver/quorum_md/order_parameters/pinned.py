@@ -41,7 +41,7 @@ class BiasResult:
     energy_eV: float
     forces_eV_A: Array  # (N, 3)
     strain_eV: Array  # (3, 3) derivative of the energy by the strain of x → (1 + ε)x
-    _of_walls: tuple[float, ...] = ()  # see `PlumedVariable._measure`
+    of_walls: tuple[float, ...] = ()  # see `PlumedVariable.measure`
 
 
 class Restraint:
@@ -62,7 +62,7 @@ class Restraint:
         """Energy, forces and strain derivative for a structure."""
         if isinstance(self._variable, PlumedVariable):
             result = self._opened.evaluate(atoms)
-            q, bias_eV, *of_walls = self._variable._measure(result.values, result.bias)
+            q, bias_eV, *of_walls = self._variable.measure(result.values, result.bias)
             return BiasResult(q, bias_eV, result.forces, result.virial, tuple(of_walls))
         q, gradient = self._variable.evaluate(atoms)
         kappa, off = self._kappa, q - self._center
@@ -77,7 +77,7 @@ class FourierMode:
     waves: tuple[int, int, int]
 
     @property
-    def _walls(self) -> list[selection.Wall]:
+    def walls(self) -> list[selection.Wall]:
         return []
 
     @property
@@ -131,7 +131,7 @@ class PlumedVariable:
     path: str  # the input; `named` says which biases it may have
     value: str  # name of the value, "cv.morethan"
     backend: str = ""  # native, plumed, or empty: plumed only if an action is not native
-    _keeps_all: bool = False  # run the other variables too, as the jobs of 0.6.0 and earlier do
+    keeps_all: bool = False  # run the other variables too, as the jobs of 0.6.0 and earlier do
 
     @property
     def text(self) -> str:
@@ -141,8 +141,8 @@ class PlumedVariable:
     @cached_property
     def place(self) -> int:
         """Index of the value among those that `biased` gives."""
-        plumed = selection.parse(self._needed, self._folder)
-        if plumed.needs_kernel or plumed._prefers_kernel:
+        plumed = selection.parse(self.needed, self.folder)
+        if plumed.needs_kernel or plumed.prefers_kernel:
             return 0  # PRINT names it first
         names = plumed.names
         if self.backend == "plumed":  # the kernel gives no values of actions without a label
@@ -150,46 +150,46 @@ class PlumedVariable:
         return names.index(self.value)
 
     @property
-    def _folder(self) -> Path:
+    def folder(self) -> Path:
         return Path(self.path).resolve().parent
 
     @cached_property
-    def _statements(self) -> list[Statement]:
+    def statements(self) -> list[Statement]:
         return read_statements(self.path)
 
     @cached_property
-    def _walls(self) -> list[selection.Wall]:
-        return selection.read_walls(self._statements)
+    def walls(self) -> list[selection.Wall]:
+        return selection.read_walls(self.statements)
 
     @cached_property
-    def _needed(self) -> list[Statement]:
+    def needed(self) -> list[Statement]:
         """The statements that define the value and the arguments of the walls."""
-        if self._keeps_all:
-            return selection.list_definitions(self._statements)
-        names = self.value, *(wall.argument for wall in self._walls)
-        needed = selection.select_needed(self._statements, names)
-        return selection.leave_out_molecules(needed, self._folder)
+        if self.keeps_all:
+            return selection.list_definitions(self.statements)
+        names = self.value, *(wall.argument for wall in self.walls)
+        needed = selection.select_needed(self.statements, names)
+        return selection.leave_out_molecules(needed, self.folder)
 
     @cached_property
     def _energy_eV(self) -> float:
         """The input's unit of energy."""
-        plumed = selection.parse([x for x in self._needed if x.action == "UNITS"], self._folder)
+        plumed = selection.parse([x for x in self.needed if x.action == "UNITS"], self.folder)
         if plumed.natural or math.isnan(plumed.energy_eV):
             raise QuorumError(f"{self.path}: UNITS: expected UNITS LENGTH=A ENERGY=eV")
         return plumed.energy_eV
 
     @property
-    def _recorded(self) -> list[str]:
-        """The names of the values that `_measure` needs."""
-        return [*dict.fromkeys([self.value, *(x for wall in self._walls for x in wall.names)])]
+    def recorded(self) -> list[str]:
+        """The names of the values that `measure` needs."""
+        return [*dict.fromkeys([self.value, *(x for wall in self.walls for x in wall.names)])]
 
-    def _measure(self, values: Mapping[str, float], bias_eV: float) -> list[float]:
+    def measure(self, values: Mapping[str, float], bias_eV: float) -> list[float]:
         """Return Q and its bias in eV, and then the argument, slope and energy of each wall.
 
         `bias_eV` is the sum of all biases. Slopes are in eV per unit of the argument.
         """
         of_walls = []
-        for wall in self._walls:
+        for wall in self.walls:
             argument, force2, energy = (_look_up(values, name) for name in wall.names)
             slope_eV = wall.side * math.sqrt(force2) * self._energy_eV
             of_walls += [argument, slope_eV, energy * self._energy_eV]
@@ -197,7 +197,7 @@ class PlumedVariable:
 
     def digests(self) -> dict[str, str]:
         """SHA-256, 16 digits, of the statements and of the files that they name."""
-        folder, text = self._folder, self.value
+        folder, text = self.folder, self.value
         contents = {}
         for entry in read_statements(self.path):
             if entry.action in _OUTPUT:
@@ -219,14 +219,14 @@ class PlumedVariable:
     def _compose(self, kappa_eV: float, center: float, *, walls_act: bool) -> str:
         kappa = kappa_eV / self._energy_eV
         bias = [f"ARG={self.value}", f"AT={center:.17g}", f"KAPPA={kappa:.17g}"]
-        output = [f"ARG={','.join(self._recorded)}", "STRIDE=1000000"]
+        output = [f"ARG={','.join(self.recorded)}", "STRIDE=1000000"]
         statements = [
-            *self._needed,
-            *(wall.make_statement(walls_act) for wall in self._walls),
+            *self.needed,
+            *(wall.make_statement(walls_act) for wall in self.walls),
             Statement(self.path, 0, RESTRAINT, "RESTRAINT", bias),
             Statement(self.path, 0, "", "PRINT", output),
         ]
-        return selection.format_input(statements, self._folder)
+        return selection.format_input(statements, self.folder)
 
     def opened(self, path: Path, kappa_eV: float, center: float) -> Variables:
         """Write the input with the bias, and open it."""
@@ -241,19 +241,19 @@ class PlumedVariable:
         value = _look_up(result.values, self.value)
         return value, -result.forces / (value - far)
 
-    def _prefer_native(self, atoms: Atoms) -> PlumedVariable:
+    def prefer_native(self, atoms: Atoms) -> PlumedVariable:
         """Take the native backend where it can stand in for the kernel, since it is much faster."""
-        if not self.backend and selection.parse(self._needed, self._folder)._prefers_kernel:
+        if not self.backend and selection.parse(self.needed, self.folder).prefers_kernel:
             with suppress(QuorumError):  # as for a cutoff that only the kernel accepts
                 native = replace(self, backend="native")
                 native.evaluate(atoms)
                 return native
         return self
 
-    def _list_left_out(self) -> list[Statement]:
+    def list_left_out(self) -> list[Statement]:
         """Return the statements of the input that are not run."""
-        used = [*self._needed, *(wall.origin for wall in self._walls)]
-        return [line for line in self._statements if line not in used]
+        used = [*self.needed, *(wall.origin for wall in self.walls)]
+        return [line for line in self.statements if line not in used]
 
 
 PinnedVariable = FourierMode | PlumedVariable
@@ -287,7 +287,7 @@ def named(path: str | Path, value: str = "", backend: str = "") -> PlumedVariabl
     if not value and not names:
         raise QuorumError(f"{path}: value: this key is missing; say which one, as cv.morethan")
     variable = PlumedVariable(str(path), value, backend)
-    plumed = selection.parse(variable._needed, variable._folder)
+    plumed = selection.parse(variable.needed, variable.folder)
     known = [*plumed.names, *(name.replace(".", "_") for name in plumed.names)]
     if not value or not (plumed.needs_kernel or value in known):
         problem = f'got "{value}"' if value else "this key is missing"
@@ -297,7 +297,7 @@ def named(path: str | Path, value: str = "", backend: str = "") -> PlumedVariabl
         is_replaced = line in restraints and selection.list_arguments(line) == [value]
         if is_bias(line.action) and not (is_replaced or line.action in selection.SIDES):
             raise QuorumError(
-                f"{line._place}: is a bias; remove {line.action}, since only walls and a RESTRAINT "
+                f"{line.place}: is a bias; remove {line.action}, since only walls and a RESTRAINT "
                 f"of {value} alone may stay"
             )
     return variable

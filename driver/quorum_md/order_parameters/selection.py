@@ -64,7 +64,7 @@ class Wall:
         return self.argument, f"{self.label}.force2", f"{self.label}.bias"
 
     def __str__(self) -> str:
-        return f"the wall on {self.argument} ({Path(self.origin._place).name})"
+        return f"the wall on {self.argument} ({Path(self.origin.place).name})"
 
     def make_statement(self, acts: bool) -> Statement:
         """Return the wall as an action. One that does not act still has its argument computed."""
@@ -108,7 +108,7 @@ def _read_wall_numbers(line: Statement, key: str, count: int) -> list[float]:
 def _refuse(line: Statement, key: str, expected: str) -> QuorumError:
     given = read_keywords(line).get(key)
     got = "nothing" if given is None else f"'{given or key}'"
-    return QuorumError(f"{line._place}: [{line.action}] {key}: got {got}, expected {expected}")
+    return QuorumError(f"{line.place}: [{line.action}] {key}: got {got}, expected {expected}")
 
 
 def list_definitions(statements: Sequence[Statement]) -> list[Statement]:

@@ -19,14 +19,14 @@ class Diagram(diagram.Diagram):
         surveys: list[PhaseRuns],
         is_rough: bool = False,
     ) -> None:
-        self._fitted = FittedDiagram(system, potential, surveys, is_rough)
-        super().__init__(self._fitted)
+        self.fitted = FittedDiagram(system, potential, surveys, is_rough)
+        super().__init__(self.fitted)
 
-    def _get_remarks(self) -> Remarks:
-        if not self._remarks.source:  # they take as long as planning a round
-            runs = self._fitted
-            self._remarks = Remarks(tuple(notes_on(runs)), tuple(shortfalls(runs)), runs.run_file)
-        return self._remarks
+    def get_remarks(self) -> Remarks:
+        if not self.remarks.source:  # they take as long as planning a round
+            runs = self.fitted
+            self.remarks = Remarks(tuple(notes_on(runs)), tuple(shortfalls(runs)), runs.run_file)
+        return self.remarks
 
 
 def analyse(path: str) -> Diagram:

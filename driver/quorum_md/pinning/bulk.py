@@ -48,9 +48,9 @@ class WallEffect(Restorable):
 
 def measure_walls(run: Job) -> WallEffect | None:
     """Return the effect of the walls of an equilibrated run; None if it has none."""
-    if not run._n_walls:
+    if not run.n_walls:
         return None
-    table = np.array([run[name] for name in name_wall_columns(run._n_walls)]).T
+    table = np.array([run[name] for name in name_wall_columns(run.n_walls)]).T
     arguments, slopes_eV, energies_eV = (table[:, k::3] for k in range(3))
     touched_fraction = float((energies_eV > 0).any(axis=1).mean())
     energy_kT = float(energies_eV.sum(axis=1).mean()) / run.kT_eV
@@ -151,10 +151,10 @@ class Fusion(Restorable):
 
 def _centre(series: Callable[[Job], Array], run: Job) -> Array:
     """Return a series of a run, whose mean is that under the committee's mean potential."""
-    if not run._needs_centring:
+    if not run.needs_centring:
         return series(run)
     of_mean = replace(run, columns=run.columns | {"potential_eV": run.members_eV.mean(axis=1)})
-    return centre_series(series(of_mean), run._gaps_eV, run.kT_eV)
+    return centre_series(series(of_mean), run.gaps_eV, run.kT_eV)
 
 
 def fusion(solid: Bulk, melt: list[tuple[Bulk, float]]) -> Fusion:
@@ -284,7 +284,7 @@ class PinnedRun(Restorable):
     own_error_eV: float  # the part of the error of Δμ from this run alone
     error_eV: float  # sampling error, bulk runs included
     weight: float  # inverse of the variance of Δμ expected from length and κ of the run
-    _walls: WallEffect | None = None
+    walls: WallEffect | None = None
 
 
 def pinned_run(run: Job, solid: Bulk, liquid: Bulk) -> PinnedRun:

@@ -56,7 +56,7 @@ def check_job(run: Job, other: Job) -> Refusal | None:
         return Refusal("short", sentence, {"rows": rows})
     for key in _SHARED:
         value, theirs = getattr(run, key), getattr(other, key)
-        if key == "potential" and run._force_field and run._force_field == other._force_field:
+        if key == "potential" and run.force_field and run.force_field == other.force_field:
             continue  # their scripts differ in comments at most
         if value != theirs:
             return Refusal("mixed", f"{key} is {value} in {run.name} and {theirs} in {other.name}")
@@ -76,7 +76,7 @@ def check_job(run: Job, other: Job) -> Refusal | None:
             "and give another folder in [output]"
         )
         return Refusal("mixed", sentence, {"pressure_GPa": p.value})
-    if run.n_members and not run._needs_centring:
+    if run.n_members and not run.needs_centring:
         off = float(np.abs(run.members_eV.mean(axis=1) - run["potential_eV"]).max())
         if off > 1e-4 + 1e-6 * float(np.abs(run["potential_eV"]).max()):
             sentence = f"the energy of {run.name} is up to {off:.3g} eV off the mean of its members"

@@ -144,7 +144,7 @@ def identity_of(file: PinFile, atoms: Atoms) -> str:
 
 def with_found_lattice(file: PinFile, box: Box) -> Box:
     """A box whose lengths are a guess, scaled to those that its potential gives a warm crystal."""
-    if not file.settings.potential._uses_lammps:
+    if not file.settings.potential.uses_lammps:
         raise file.error("crystal", "lattice_A: this key is missing; i-PI needs a guess of it")
     atoms, pressure_GPa = box.atoms, file.settings.state.pressure_GPa
     with open_box(file, frame_of(file, atoms)) as filled:

@@ -48,16 +48,16 @@ class LammpsInstance:
         self.folder = folder
         self.label = label
         self.potential = file.settings.potential
-        self._replica = Replica(
+        self.replica = Replica(
             comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
             log=folder / LOG, pressure_GPa=file.settings.state.pressure_GPa,
         )  # fmt: skip
         self._force_field = read_force_field(file)
-        self._replica.before = tuple(self._force_field.early)
-        self._replica._pair_commands = [line.words for line in self._force_field.lines]
-        self._replica._members = comm.bcast(find_members(file) if comm.rank == 0 else None)
-        self._replica._potential = self._force_field.text
-        self._replica._scorer = self._force_field.scorer
+        self.replica.before = tuple(self._force_field.early)
+        self.replica.pair_commands = [line.words for line in self._force_field.lines]
+        self.replica.member_parts = comm.bcast(find_members(file) if comm.rank == 0 else None)
+        self.replica.potential_commands = self._force_field.text
+        self.replica.scorer = self._force_field.scorer
         self._script_path = self._write("in.potential", self._force_field.text)
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
@@ -71,27 +71,27 @@ class LammpsInstance:
             f"include {scripts.path_word(self._script_path)}",
             f"velocity all create {temperature_K:.17g} {seed} mom yes dist gaussian",
         ]
-        self._replica.begin(self._write("in.start", "\n".join(script) + "\n"), path)
+        self.replica.begin(self._write("in.start", "\n".join(script) + "\n"), path)
 
-    def _build(self, path: Path, script: str, seed: int, forces: Array | None) -> SystemFacts:
+    def build(self, path: Path, script: str, seed: int, forces: Array | None) -> SystemFacts:
         """Start LAMMPS from a restart file and the text of a script."""
-        self._replica.close()
-        log = self._replica.log
+        self.replica.close()
+        log = self.replica.log
         self._log_start = log.stat().st_size if self.comm.rank == 0 and log.exists() else 0
-        self._replica.build(path, self._write("in.stage", script), seed, forces)
-        self._first_step = self._replica.step
-        return self._replica.facts()
+        self.replica.build(path, self._write("in.stage", script), seed, forces)
+        self._first_step = self.replica.step
+        return self.replica.facts()
 
-    def _departures(self) -> list[Departure]:
+    def departures(self) -> list[Departure]:
         """Stretches outside the data of the model, in steps since `open`; for the first rank."""
-        with reading(self._replica.log, CONTINUE), open(self._replica.log, "rb") as log:
+        with reading(self.replica.log, CONTINUE), open(self.replica.log, "rb") as log:
             log.seek(self._log_start)
             lines = log.read().decode(errors="replace").splitlines()
         return [stretch.moved(-self._first_step) for stretch in of_looks(lines)]
 
     def close(self) -> None:
         """End the engine; it can be opened again."""
-        self._replica.close()
+        self.replica.close()
 
     def _write(self, name: str, text: str) -> str:
         """Write a file into the job's folder; all ranks wait until it is there."""
@@ -113,24 +113,24 @@ class LammpsEngine(LammpsInstance):
         self._stage: Any = None
         columns = ["lx", "ly", "lz", "pxx", "pyy", "pzz"]
         if isinstance(variable, PlumedVariable):
-            columns += [f"f_{_BIAS}[{k + 1}]" for k in range(len(variable._recorded))]
+            columns += [f"f_{_BIAS}[{k + 1}]" for k in range(len(variable.recorded))]
             columns.append(f"f_{_BIAS}")
         super().__init__(file, comm, folder, label, columns)
-        self._replica._before_set_up = self._start_guard
+        self.replica.before_set_up = self._start_guard
 
     def _start_guard(self) -> None:
         atoms = self._look()[0]
         pressure_GPa = self.file.settings.state.pressure_GPa
         self._guard = CollapseGuard([*atoms.symbols], atoms.get_volume(), pressure_GPa)
         for command in self._guard.list_halt_commands(self.file.settings.run.interval_steps):
-            self._replica._do(command)
+            self.replica.execute(command)
 
     def _look(self) -> tuple[Atoms, Array]:
         """Return the present atoms, and their forces in eV/Å."""
-        rows = self._replica.configuration().rows
+        rows = self.replica.configuration().rows
         symbols = [self.potential.elements[int(k) - 1] for k in rows[:, TYPE]]
-        atoms = Atoms(symbols, rows[:, X], cell=self._replica.lengths)
-        return atoms, rows[:, F] * self._replica.units.energy_eV
+        atoms = Atoms(symbols, rows[:, X], cell=self.replica.lengths)
+        return atoms, rows[:, F] * self.replica.units.energy_eV
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
         """Start a block (`first` of its stage); return number of members and time step in fs."""
@@ -138,40 +138,40 @@ class LammpsEngine(LammpsInstance):
         # without stored forces, which a checkpoint may lack, the first half step has no noise
         stored = not first and path.with_suffix(".forces").exists()
         script = self._script(stage, seed, first)
-        facts = self._build(path, script, seed, read_forces(path) if stored else None)
+        facts = self.build(path, script, seed, read_forces(path) if stored else None)
         return facts.n_members, facts.timestep_fs
 
     def advance(self, steps: int) -> None:
-        self._replica.advance(steps)
+        self.replica.advance(steps)
         try:
-            self._guard.check_volume(self._replica._volume_A3)
-            if self._replica.step % GUARD_STEPS < steps:
-                self._replica.energy_eV()  # raises if it is not finite
+            self._guard.check_volume(self.replica.volume_A3)
+            if self.replica.step % GUARD_STEPS < steps:
+                self.replica.energy_eV()  # raises if it is not finite
                 self._guard.check(*self._look())
         except CollapseError as error:
             raise QuorumError(f"{self.label}: {error}; {AGAINST_HOLES}") from error
 
     def row(self) -> Array:
         """Current values of `ROW`, of the walls and of the members, on all ranks."""
-        sample, stage, unit = self._replica.sample(), self._stage, self._replica.units
+        sample, stage, unit = self.replica.sample(), self._stage, self.replica.units
         lengths, pressures = sample.columns[:3], sample.columns[3:6] * unit.pressure_GPa
         if isinstance(self.variable, FourierMode):
             # use the current box: fix rhok keeps the wave vector from the start of the block
-            positions = self._replica.configuration().rows[:, X]
-            q = self.variable.value(positions, self._replica.lengths)
+            positions = self.replica.configuration().rows[:, X]
+            q = self.variable.value(positions, self.replica.lengths)
             of_bias = [q, 0.5 * stage.kappa_eV * (q - stage.center) ** 2]
         else:  # the values that the fix reports, which the analysis checks against job.json
-            values = dict(zip(self.variable._recorded, sample.columns[6:-1], strict=True))
-            of_bias = self.variable._measure(values, sample.columns[-1] * unit.energy_eV)
+            values = dict(zip(self.variable.recorded, sample.columns[6:-1], strict=True))
+            of_bias = self.variable.measure(values, sample.columns[-1] * unit.energy_eV)
         state = sample.kinetic_K, sample.energy_eV, sample.volume_A3
         return np.array([*state, *lengths, *pressures, *of_bias, *sample.members_eV])
 
     def save(self, path: Path) -> None:
         """Write the configuration. Call `open` before advancing again."""
-        forces = self._replica.configuration().rows[:, F]
+        forces = self.replica.configuration().rows[:, F]
         if self.comm.rank == 0:
             write_forces(path, forces)
-        self._replica.save(path)
+        self.replica.save(path)
 
     def _script(self, stage: Stage, seed: int, first: bool) -> str:
         run, kelvin = self.file.settings.run, f"{stage.temperature_K:.17g}"
@@ -215,7 +215,7 @@ class LammpsEngine(LammpsInstance):
             return [fix] if kappa else []
         path = self._write("bias.dat", variable.biased(stage.kappa_eV, stage.center))
         fix = f"fix {_BIAS} all quorum/bias file {scripts.path_word(path)}"
-        fix += f" values {','.join(variable._recorded)}"
+        fix += f" values {','.join(variable.recorded)}"
         if variable.backend:
             fix += f" backend {variable.backend}"
         if variable.backend == "plumed":
@@ -247,17 +247,17 @@ class IpiEngine:
         if comm.size > 1:
             raise file.error("potential", "ranks_per_job: i-PI runs on one rank; set it to 1")
         self.file, self.variable, self.folder, self.label = file, variable, folder, label
-        self._simulation: Any = None
+        self.simulation: Any = None
         self._stage: Any = None
-        self._template, self._log = folder / "template.xyz", folder / "log.i-pi"
-        self._timestep_fs = file.settings.potential.timestep_fs
+        self.template, self._log = folder / "template.xyz", folder / "log.i-pi"
+        self.timestep_fs = file.settings.potential.timestep_fs
         name = file.settings.potential.model
         # a relative path: the working folder's name may have characters that break i-PI's input
         self._model = os.path.relpath(file.place(name)) if file.place(name).exists() else name
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
-        atoms = self.file.settings.potential._with_masses(atoms)
-        write(self._template, atoms, format="extxyz", parallel=False)
+        atoms = self.file.settings.potential.with_masses(atoms)
+        write(self.template, atoms, format="extxyz", parallel=False)
         positions, cell = (x / units.BOHR_A for x in (atoms.positions, atoms.cell.array))
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
 
@@ -267,7 +267,7 @@ class IpiEngine:
         self._stop_simulation()
         with np.load(path) as file:
             state = dict(file)
-        self._atoms = atoms = read(self._template, parallel=False)
+        self.atoms = atoms = read(self.template, parallel=False)
         if stage.fresh and first:
             state["momenta"] = _momenta(atoms, stage.temperature_K, seed)
         state["momenta"][: stage.n_held] = 0.0
@@ -276,32 +276,32 @@ class IpiEngine:
         text = self._input(stage, seed, state, atoms)
         write_atomically(self.folder / "stage.xml", text)
         with open(self._log, "a", encoding="utf-8") as log, contextlib.redirect_stdout(log):
-            self._simulation = load_to_step(text, str(self.folder / "RESTART"))
-        self._connect(stage)
-        system = self._simulation.syslist[0]
+            self.simulation = load_to_step(text, str(self.folder / "RESTART"))
+        self.connect(stage)
+        system = self.simulation.syslist[0]
         if stage.box != "fixed":
             barostat = system.motion.barostat
             barostat.p = state["barostat"].flat[: np.size(barostat.p)].reshape(np.shape(barostat.p))
-        return len(self._compute_members_eV()), self._timestep_fs
+        return len(self.compute_members_eV()), self.timestep_fs
 
-    def _connect(self, stage: Stage) -> None:
+    def connect(self, stage: Stage) -> None:
         """Join a new simulation before its first step, to watch for extrapolation."""
         from ..ipi.lookout import Lookout
 
-        self._driver = self._simulation.fflist["model"].driver.model
-        self._driver._are_members_due = self._driver.driven_by == "mean"
+        self._driver = self.simulation.fflist["model"].driver.model
+        self._driver.are_members_due = self._driver.driven_by == "mean"
         self._alarms: list[str] = []
         if stage.recorded:
-            Lookout(self._simulation, _fail, self._alarms.append)
+            Lookout(self.simulation, _fail, self._alarms.append)
 
-    def _compute_members_eV(self) -> Array:
-        system = self._simulation.syslist[0]
-        if not self._driver._are_members_due:
+    def compute_members_eV(self) -> Array:
+        system = self.simulation.syslist[0]
+        if not self._driver.are_members_due:
             atoms = self._driver.structure(np.array(system.cell.h), np.array(system.beads.q[0]))
             return np.asarray(self._driver.potential.evaluate(atoms, False)[0].member_energies_eV)
         return np.ravel(system.forces.extras["committee_pot"]) * units.HARTREE_EV
 
-    def _format_force_field(self, folder: Path) -> str:
+    def format_force_field(self, folder: Path) -> str:
         """Return the XML of the force field with the name "model"."""
         parameters = f"model: {self._model}, template: {folder / 'template.xyz'}"
         for key, default in (("extensions", ""), ("device", "cpu"), ("driven_by", "mean")):
@@ -310,7 +310,7 @@ class IpiEngine:
         return _ffdirect("model", "quorum_ipi_pes.py", parameters)
 
     def advance(self, steps: int) -> None:
-        simulation = self._simulation
+        simulation = self.simulation
         simulation.tsteps = simulation.step + steps
         with open(self._log, "a", encoding="utf-8") as log, contextlib.redirect_stdout(log):
             simulation.run(write_outputs=False)
@@ -322,7 +322,7 @@ class IpiEngine:
             )
 
     def row(self) -> Array:
-        n_held, system, atoms = self._stage.n_held, self._simulation.syslist[0], self._atoms
+        n_held, system, atoms = self._stage.n_held, self.simulation.syslist[0], self.atoms
         atoms.cell = np.array(system.cell.h).T * units.BOHR_A
         atoms.positions = np.array(system.beads.q[0]).reshape(-1, 3) * units.BOHR_A
         momenta = np.array(system.beads.p[0]).reshape(-1, 3) / _MOMENTUM
@@ -332,15 +332,15 @@ class IpiEngine:
         kelvin = kinetic.sum() / freedom / units.thermal_energy_eV(1.0)
         virial = np.diagonal(forces.vir) * units.HARTREE_EV - np.diagonal(bias.strain_eV)
         pressures = (kinetic + virial) / volume * units.EV_A3_GPA
-        members = self._compute_members_eV()
+        members = self.compute_members_eV()
         state = kelvin, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
-        return np.array([*state, *pressures, bias.q, bias.energy_eV, *bias._of_walls, *members])
+        return np.array([*state, *pressures, bias.q, bias.energy_eV, *bias.of_walls, *members])
 
-    def _departures(self) -> list[Departure]:
+    def departures(self) -> list[Departure]:
         return [*of_looks(self._alarms)]
 
     def save(self, path: Path) -> None:
-        system, barostat = self._simulation.syslist[0], np.zeros((3, 3))
+        system, barostat = self.simulation.syslist[0], np.zeros((3, 3))
         if self._stage.box != "fixed":
             p = np.ravel(system.motion.barostat.p)
             barostat.flat[: p.size] = p
@@ -351,15 +351,15 @@ class IpiEngine:
         self._stop_simulation()
 
     def _stop_simulation(self) -> None:
-        if self._simulation is not None:
-            for field in self._simulation.fflist.values():
+        if self.simulation is not None:
+            for field in self.simulation.fflist.values():
                 field.stop()
-            self._simulation = None
+            self.simulation = None
 
     def _input(self, stage: Stage, seed: int, state: dict[str, Array], atoms: Atoms) -> str:
         """Input of i-PI for a stage. `state` has the arrays of a state file, in atomic units."""
         settings, run = self.file.settings, self.file.settings.run
-        folder, step_fs = Path(os.path.relpath(self.folder)), self._timestep_fs
+        folder, step_fs = Path(os.path.relpath(self.folder)), self.timestep_fs
         pin = bias = barostat = pressure = ""
         if stage.kappa_eV:
             pin = _ffdirect("pin", *self._bias(stage, folder))
@@ -389,7 +389,7 @@ class IpiEngine:
  <output prefix='{folder / "i-pi"}'></output>
  <total_steps>1000000000</total_steps>
  <prng><seed>{seed}</seed></prng>
- {self._format_force_field(folder)}
+ {self.format_force_field(folder)}
  {pin}
  <system>
   <beads natoms='{n}' nbeads='1'>

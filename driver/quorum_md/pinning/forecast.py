@@ -86,8 +86,8 @@ def list_warnings(
     elif fault := _check_window(solid, liquid, fraction, kappa_eV):
         yield f"this run may be refused: {fault.evidence}"
     for phase in (solid, liquid):
-        yield from phase.run._left_data()
-    walls = variable._walls
+        yield from phase.run.left_data()
+    walls = variable.walls
     for wall, column in zip(walls, name_wall_columns(len(walls))[::3], strict=True):
         in_solid, in_liquid = (float(phase.run[column].mean()) for phase in (solid, liquid))
         expected = in_liquid + fraction * (in_solid - in_liquid)

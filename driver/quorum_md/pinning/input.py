@@ -211,7 +211,7 @@ class PotentialTable:
         expect(good, "timestep_fs", self.timestep_fs, "a time step in fs, such as 2")
 
     @property
-    def _uses_lammps(self) -> bool:
+    def uses_lammps(self) -> bool:
         """True if LAMMPS computes the forces, for itself or for i-PI."""
         return self.engine == "lammps" or not self.model or self.driven_by == "script"
 
@@ -219,10 +219,10 @@ class PotentialTable:
         """The keys that all run files have. Of a script and a model, LAMMPS runs the script."""
         keys = {x.name: getattr(self, x.name) for x in fields(shared.PotentialTable)}
         if self.driven_by == "mean":
-            keys["model" if self.script and self._uses_lammps else "script"] = ""
+            keys["model" if self.script and self.uses_lammps else "script"] = ""
         return shared.PotentialTable(**keys)
 
-    def _with_masses(self, atoms: Atoms) -> Atoms:
+    def with_masses(self, atoms: Atoms) -> Atoms:
         """A copy of some atoms with the masses of this table, if it has any."""
         atoms = atoms.copy()
         if self.masses_Da:
@@ -427,7 +427,7 @@ def _cell_of_file(file: PinFile) -> Atoms:
 def read_force_field(file: PinFile) -> shared.ForceField:
     """The potential as commands of LAMMPS, with its time step; raises `QuorumError`."""
     table = file.settings.potential
-    if table._uses_lammps or table.driven_by != "mean":
+    if table.uses_lammps or table.driven_by != "mean":
         return shared.read_force_field(file, table._shared(), "pin", table.timestep_fs)
     path = file.place(table.model)
     model = path if path.is_file() else find_model(table.model)
@@ -438,14 +438,14 @@ def read_force_field(file: PinFile) -> shared.ForceField:
 
 def warn_of_unused_keys(file: PinFile) -> None:
     """Warn of each key of pin.toml that another one leaves without effect."""
-    settings, potential, warn_if_given = file.settings, file.settings.potential, file._warn_if_given
-    if not potential._uses_lammps:
+    settings, potential, warn_if_given = file.settings, file.settings.potential, file.warn_if_given
+    if not potential.uses_lammps:
         warn_if_given(
             "potential", ("script", "units", "atom_style", "arguments"), "i-PI runs the model"
         )
     else:
         warn_if_given("potential", ("extensions",), "it is for a model in i-PI")
-    if potential._uses_lammps and potential.script:
+    if potential.uses_lammps and potential.script:
         if potential.driven_by != "script":
             warn_if_given("potential", ("model",), f"LAMMPS runs the script {potential.script}")
         if shared.read_force_field(file, potential._shared(), "pin").has("timestep"):

@@ -35,22 +35,22 @@ class _LammpsClient(LammpsInstance):
         """Start LAMMPS for structures of these atoms."""
         restart = self.folder / "client.restart"
         self.begin(atoms, 1.0, 1, restart)
-        facts = self._build(restart, "thermo_style custom step pe press\n", 1, None)
-        self._configuration = self._replica.configuration()
-        self._replica._do(WITHOUT_MEMBERS)
-        self._replica._do("log none")  # every structure would add a page
+        facts = self.build(restart, "thermo_style custom step pe press\n", 1, None)
+        self._configuration = self.replica.configuration()
+        self.replica.execute(WITHOUT_MEMBERS)
+        self.replica.execute("log none")  # every structure would add a page
         return facts
 
     def evaluate(self, cell_bohr: Array, positions_bohr: Array) -> tuple[Any, ...]:
         """Return the energy, forces and virial of a structure, as a driver of i-PI does."""
         from ..ipi.model import to_reply
 
-        replica = self._replica
+        replica = self.replica
         lengths_A = np.diagonal(cell_bohr) * BOHR_A
         self._configuration.box[:6] = 0, 0, 0, *lengths_A
         self._configuration.rows[:, X] = (positions_bohr * BOHR_A) % lengths_A
         replica.place(self._configuration, velocity_factor=0.0, forces=False)
-        pressures = np.array([replica._lmp.get_thermo(name) for name in _PRESSURES])
+        pressures = np.array([replica.lmp.get_thermo(name) for name in _PRESSURES])
         forces_eV_A = replica.configuration().rows[:, F] * replica.units.energy_eV
         pressures_GPa = voigt_6_to_full_3x3_stress(pressures) * replica.units.pressure_GPa
         virial_eV = pressures_GPa * replica.lengths.prod() / EV_A3_GPA
@@ -58,10 +58,10 @@ class _LammpsClient(LammpsInstance):
 
     def compute_members_eV(self) -> Array:
         """Return the energies of the members for the last structure."""
-        if np.isnan(members_eV := self._replica._member_energies_eV()).any():
+        if np.isnan(members_eV := self.replica.member_energies_eV()).any():
             for command in (WITH_MEMBERS, "run 0 post no", WITHOUT_MEMBERS):
-                self._replica._do(command)
-            return self._replica._member_energies_eV()
+                self.replica.execute(command)
+            return self.replica.member_energies_eV()
         return members_eV
 
     def watch(self, step: int) -> None:
@@ -70,9 +70,9 @@ class _LammpsClient(LammpsInstance):
         It does so only in a step of dynamics, which moves no atom here.
         """
         if step and not step % EVERY:
-            log = f"log {path_word(self._replica.log)} append"
+            log = f"log {path_word(self.replica.log)} append"
             for command in (f"reset_timestep {step - 1}", log, "run 1 post no", "log none"):
-                self._replica._do(command)
+                self.replica.execute(command)
 
 
 class IpiWithLammps(IpiEngine):
@@ -92,31 +92,31 @@ class IpiWithLammps(IpiEngine):
         super().begin(atoms, temperature_K, seed, path)
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
-        self._timestep_fs = self._client.start(read(self._template, parallel=False)).timestep_fs
+        self.timestep_fs = self._client.start(read(self.template, parallel=False)).timestep_fs
         return super().open(stage, path, seed, first)
 
     def close(self) -> None:
         super().close()
         self._client.close()
 
-    def _format_force_field(self, folder: Path) -> str:
+    def format_force_field(self, folder: Path) -> str:
         return "<ffdirect name='model' threaded='false'><pes>dummy</pes></ffdirect>"
 
-    def _connect(self, stage: Stage) -> None:
+    def connect(self, stage: Stage) -> None:
         from ..ipi.patches import after_every_step
 
-        self._simulation.fflist["model"].driver = self._client.evaluate
+        self.simulation.fflist["model"].driver = self._client.evaluate
         if stage.recorded:
-            after_every_step(self._simulation, self._client.watch)
+            after_every_step(self.simulation, self._client.watch)
 
-    def _compute_members_eV(self) -> Array:
+    def compute_members_eV(self) -> Array:
         return self._client.compute_members_eV()
 
-    def _departures(self) -> list[Departure]:
-        return self._client._departures()
+    def departures(self) -> list[Departure]:
+        return self._client.departures()
 
 
 def choose_engine(file: PinFile) -> type[LammpsEngine | IpiEngine]:
     """Return the class of the engine that a pin.toml asks for."""
     table = file.settings.potential
-    return IpiWithLammps if table.engine == "i-pi" and table._uses_lammps else ENGINES[table.engine]
+    return IpiWithLammps if table.engine == "i-pi" and table.uses_lammps else ENGINES[table.engine]

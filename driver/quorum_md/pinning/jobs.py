@@ -156,22 +156,22 @@ class Job(Restorable):
     members_eV: Array = field(default_factory=lambda: np.empty((0, 0)))  # (n, K); K may be 0
     start: int = 0  # number of rows discarded as equilibration
     potential_files: dict[str, str] = field(default_factory=dict)  # digests, by file name
-    _departures: tuple[Departure, ...] = ()  # from the data of the model, in steps of the series
+    departures: tuple[Departure, ...] = ()  # from the data of the model, in steps of the series
     _interval_steps: int = 1
-    _force_field: str = ""  # fingerprint of the commands of LAMMPS, if the job has one
-    _is_alloy: bool = False  # its crystal is a random alloy
-    _needs_centring: bool = False  # a member or a script drove it, in place of the mean
+    force_field: str = ""  # fingerprint of the commands of LAMMPS, if the job has one
+    is_alloy: bool = False  # its crystal is a random alloy
+    needs_centring: bool = False  # a member or a script drove it, in place of the mean
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
 
-    def _left_data(self) -> list[Reason]:
+    def left_data(self) -> list[Reason]:
         """The reason against a job that was outside the data of its model in the rows it has."""
         steps = self._interval_steps * (self.start + 1 + np.arange(self.n_frames))
-        return Outside.at(self._departures, steps).reasons(self.name)
+        return Outside.at(self.departures, steps).reasons(self.name)
 
     @property
-    def _models(self) -> dict[str, str]:
+    def models(self) -> dict[str, str]:
         """The model files among those of the potential, by the start of their SHA-256."""
         name, _, digest = self.potential.rpartition(" ")
         every = self.potential_files | {name: digest}
@@ -190,11 +190,11 @@ class Job(Restorable):
         return self.members_eV.shape[1]
 
     @property
-    def _n_walls(self) -> int:
+    def n_walls(self) -> int:
         return sum(name.startswith(_OF_WALL) for name in self.columns) // 3
 
     @property
-    def _gaps_eV(self) -> Array:
+    def gaps_eV(self) -> Array:
         """(n, K) energies of the members less the driving one."""
         return self.members_eV - self["potential_eV"][:, None]
 
@@ -255,11 +255,11 @@ def read_job(folder: str | Path) -> Job:
     departures = tuple(departures_in(place, saved))
     job = replace(
         job,
-        _departures=departures,
+        departures=departures,
         _interval_steps=content.get("interval_steps", 1),
-        _is_alloy=content.get("is_alloy", False),
-        _needs_centring=content.get("needs_centring", False),
-        _force_field=content.get("force_field", ""),
+        is_alloy=content.get("is_alloy", False),
+        needs_centring=content.get("needs_centring", False),
+        force_field=content.get("force_field", ""),
     )
     return replace(job, folder=str(folder), columns=columns, members_eV=members)
 
@@ -327,7 +327,7 @@ class Checkpoint:
     hotter: int = 0  # repetitions of the current stage because the crystal did not melt
     attempt: int = 0  # number of attempts that the analysis refused
     refused: list[dict[str, Any]] = field(default_factory=list)  # the reasons for each
-    _departures: list[Departure] = field(default_factory=list)  # as those of a `Job`
+    departures: list[Departure] = field(default_factory=list)  # as those of a `Job`
 
 
 class JobFolder:
@@ -363,7 +363,7 @@ class JobFolder:
         try:
             digest, departures = content.pop("sha256"), departures_in(self.path, content)
             content.pop("outside_data", None)
-            checkpoint = Checkpoint(**content, _departures=departures if content["bytes"] else [])
+            checkpoint = Checkpoint(**content, departures=departures if content["bytes"] else [])
             if checkpoint.state and digest != self._hash(checkpoint.state):
                 raise ValueError(f"{checkpoint.state} is not what it was")
             data = _bytes(self.path / SERIES)[: checkpoint.bytes]
@@ -404,7 +404,7 @@ class JobFolder:
     def _write_checkpoint(self, new: Checkpoint, digest: str) -> None:
         own_format = _FORMAT if self.content().get("walls") else _FORMAT._replace(version=1)
         content = own_format.stamped(asdict(new) | {"sha256": digest})
-        content["outside_data"] = content.pop("_departures")
+        content["outside_data"] = content.pop("departures")
         files.write_json(self.path / CHECKPOINT, content)
 
     def _hash(self, state: str) -> str:

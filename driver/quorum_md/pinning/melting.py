@@ -94,10 +94,10 @@ class Point(WithReasons):
 
     @property
     def verdict(self) -> str:
-        return verdict_of(self._all_reasons)
+        return verdict_of(self.all_reasons)
 
     @property
-    def _all_reasons(self) -> list[str]:
+    def all_reasons(self) -> list[str]:
         """The reasons, and the refusals if these leave no value."""
         refused = self.refused if self.delta_mu_eV is None else []
         return [
@@ -164,7 +164,7 @@ def point(
             Reason(Kind.REFUSED_RUN, f"{T:g} K: a melt is left out: {text}") for text in left_out
         ]
     sampled: list[Bulk | PinnedRun] = [solid, liquid, *(melt for melt, _ in parts), *good]
-    result.reasons += dict.fromkeys(reason for x in sampled for reason in x.run._left_data())
+    result.reasons += dict.fromkeys(reason for x in sampled for reason in x.run.left_data())
     shifts: list[tuple[FreeEnergies, float]] = []
     phases = [(solid, 1.0), *((phase, -share) for phase, share in parts)] if parts else []
     if parts:
@@ -180,15 +180,15 @@ def point(
     if good:
         _add_delta_mu(result, good)
     result.reasons += _judge_walls(good or [run.mean for run in result.runs if run.mean])
-    if good and first._needs_centring:
+    if good and first.needs_centring:
         _centre_delta_mu(result, phases)
-    result._make_plain()
+    result.make_plain()
     return result
 
 
 def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
     """Return a doubt for each run whose walls press too hard, or else a note on their effect."""
-    effects = [(run, run._walls) for run in runs if run._walls]
+    effects = [(run, run.walls) for run in runs if run.walls]
     doubts = [
         Reason(
             Kind.WALL,
@@ -218,7 +218,7 @@ def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
 
 def _compute_shifts(run: Job) -> FreeEnergies:
     """Return the free energies per atom of the members, less that of their mean."""
-    driving = run["potential_eV"] if run._needs_centring else "mean"
+    driving = run["potential_eV"] if run.needs_centring else "mean"
     whole = free_energies(run.members_eV, kT_eV=run.kT_eV, reference=driving, n_atoms=run.n_atoms)
     mu = whole.per(run.n_atoms)
     reasons = [_advise_on_bulk(as_reason(x), run) for x in full_reasons(mu)]
@@ -248,7 +248,7 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
         result.reasons.append(Reason(Kind.HIGHER_ORDERS, fact, advice))
     variance_eV2 = result.error_eV**2
     for phase, share in phases:
-        centring = measure_centring(phase.run._gaps_eV, phase.run.kT_eV, phase.job.n_atoms)
+        centring = measure_centring(phase.run.gaps_eV, phase.run.kT_eV, phase.job.n_atoms)
         result.delta_mu_eV += share * centring.value_eV
         variance_eV2 += share**2 * (centring.variance_eV2 + centring.omitted_eV**2)
         result.reasons += centring.judge(phase.job.name)
@@ -398,7 +398,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         T, mu, error, shifts or None,
         degree=2 if len({h.temperature_K for h in fusion}) > 1 else 1,
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
-        _enthalpy_shifts=of_members if len(of_members) == len(used) else (),
+        enthalpy_shifts=of_members if len(of_members) == len(used) else (),
     )  # fmt: skip
     doubts = [
         *dict.fromkeys([*_list_model_doubts(points), *(x for p in used for x in full_reasons(p))])

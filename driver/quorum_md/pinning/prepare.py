@@ -81,7 +81,7 @@ def make_ready(file: PinFile) -> Ready:
         variable = density_of(box.atoms)
     if len(settings.potential.elements) < 2 and settings.liquid.fractions:
         raise file.error("liquid", "fractions: got a melt of other composition of one element")
-    if settings.potential._uses_lammps:
+    if settings.potential.uses_lammps:
         check_script(file)
     model = settings.potential.model
     if settings.potential.engine == "lammps":
@@ -99,37 +99,37 @@ def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
     order = file.settings.order_parameter
     variable = named(file.place(order.plumed), order.value, order.backend)
     if is_of_earlier_release(file.folder):
-        return replace(variable, _keeps_all=True)
+        return replace(variable, keeps_all=True)
     _check_axes(file, box, variable)
     _check_left_out(variable)
-    for line in variable._statements:
+    for line in variable.statements:
         if line.action == "RESTRAINT":
             warn(
-                f"{line._place}: RESTRAINT is replaced by the bias of the pinned runs; to choose "
+                f"{line.place}: RESTRAINT is replaced by the bias of the pinned runs; to choose "
                 "it yourself, give center and kappa_eV in [pin]"
             )
     with warnings.catch_warnings():  # `check_variable` reports the same problems
         warnings.simplefilter("ignore", QuorumWarning)
-        return variable._prefer_native(_shaken(box.atoms, _WARM))
+        return variable.prefer_native(_shaken(box.atoms, _WARM))
 
 
 def _check_left_out(variable: PlumedVariable) -> None:
     """Refuse an action that PLUMED lacks, as it may be a misspelt wall. LOAD may bring any."""
-    if any(line.action == "LOAD" for line in variable._statements):
+    if any(line.action == "LOAD" for line in variable.statements):
         return
-    for line in variable._list_left_out():
+    for line in variable.list_left_out():
         if look_up(line.action) is UNKNOWN:
             close = get_close_matches(line.action, ACTIONS, 1)
             advice = f"write {close[0]}, or remove it" if close else "remove it"
             raise QuorumError(
-                f"{line._place}: got {line.action}, expected an action of PLUMED; {advice}"
+                f"{line.place}: got {line.action}, expected an action of PLUMED; {advice}"
             )
 
 
 def _check_axes(file: PinFile, box: Box, variable: PlumedVariable) -> None:
     """Refuse FCCUBIC without angles if the crystal is rotated against the box."""
     name = file.settings.order_parameter.plumed
-    plumed = selection.parse(variable._needed, variable._folder)
+    plumed = selection.parse(variable.needed, variable.folder)
     for entry in plumed.statements if box.angles and not plumed.needs_kernel else ():
         turned = any(word.upper().startswith(("PHI=", "THETA=", "PSI=")) for word in entry.words)
         if entry.action == "FCCUBIC" and not turned:
@@ -163,7 +163,7 @@ def identify_conditions(file: PinFile) -> dict[str, Any]:
         "potential": f"{name} {sha256_of(place)[:16]}" if place.is_file() else name,
         "interval_steps": settings.run.interval_steps,
     }
-    if potential._uses_lammps:
+    if potential.uses_lammps:
         force_field = read_force_field(file)
         lines = [*force_field.lines]
         if potential.script:  # with the scripts that it includes
@@ -178,7 +178,7 @@ def identify_conditions(file: PinFile) -> dict[str, Any]:
         elif potential.script and (model := file.place(potential.model)).is_file():
             # "potential" has the digest of a script that i-PI does not use
             fixed["potential_files"] = {potential.model: sha256_of(model)[:16]}
-    if potential.driven_by != "mean" or (potential._uses_lammps and force_field.needs_centring):
+    if potential.driven_by != "mean" or (potential.uses_lammps and force_field.needs_centring):
         fixed["needs_centring"] = True
     return fixed
 
@@ -323,7 +323,7 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     # Σ |∇Q|²/m of two phases, roughly
     parts = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
     atoms = _shaken(scaled(ready.box, mean_edges(solid)), parts)
-    atoms = file.settings.potential._with_masses(atoms)
+    atoms = file.settings.potential.with_masses(atoms)
     gradient = ready.variable.evaluate(atoms)[1]
     inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
     timestep_fs = solid.interval_fs / file.settings.run.interval_steps
@@ -475,9 +475,9 @@ def _describe_input(variable: PinnedVariable) -> list[str]:
     lines = [
         f"wall       {wall} acts {'above' if wall.side > 0 else 'below'} {wall.onset:g}, in the "
         "pinned runs only"
-        for wall in variable._walls
+        for wall in variable.walls
     ]
-    if isinstance(variable, PlumedVariable) and (left_out := variable._list_left_out()):
+    if isinstance(variable, PlumedVariable) and (left_out := variable.list_left_out()):
         actions = ", ".join(f"{line.action} (line {line.line})" for line in left_out)
         lines.append(f"left out   {actions}")
     return lines

@@ -39,7 +39,7 @@ def probe_potential(file: PinFile, crystal: Atoms) -> ProbedFrame:
     frame = stored.frame if stored else frame_of(file, crystal)
     if file.settings.liquid.fractions and not stored:
         frame = add_types(frame, [1, 2] if len({*crystal.numbers}) == 1 else [1])
-    if table._uses_lammps:
+    if table.uses_lammps:
         with open_box(file, frame) as box:
             probe = take_probe(box, table.elements, stored.probe.members if stored else n_members)
     else:

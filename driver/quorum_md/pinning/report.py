@@ -151,7 +151,7 @@ def analyse(
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
     probed = read_probed_frame(Path(folder))
-    branches = [_with_models(branch, pinned[0]._models) for branch in branches]
+    branches = [_with_models(branch, pinned[0].models) for branch in branches]
     if faults := judge_faults(probed.probe.faults if probed else ()):
         branches = [replace(x, melting=x.melting and doubted(x.melting, *faults)) for x in branches]
     crystal = next((job for job in jobs if job.kind == "solid"), pinned[0])
@@ -175,7 +175,7 @@ def analyse(
         solid_fraction=x_s,
         liquidus=melting.liquidus(branches, x_s, fusions),
         controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
-        _alloy=Composition([counts]) if crystal._is_alloy else None,
+        _alloy=Composition([counts]) if crystal.is_alloy else None,
     )
 
 
@@ -323,7 +323,7 @@ def both_errors(point: MeltingPoint) -> str:
     if not len(point.members_K):
         value = _with_error(point.temperature_K, point.statistical_error_K)
         return f"{value} (sampling) K, no committee: no model error"
-    return point._with_errors()
+    return point.with_errors()
 
 
 def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
@@ -374,7 +374,7 @@ def _branch(report: Report, branch: Branch) -> dict[str, Any]:
 def _point(p: Point) -> dict[str, Any]:
     names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV verdict"
     return _named(p, names) | {
-        **reasons_for_json(p._all_reasons),
+        **reasons_for_json(p.all_reasons),
         "fusion": p.fusion and asdict(p.fusion),
         "members": p.shift and for_json(p.shift),
         "members_by_covariance": p.covariance and for_json(p.covariance),

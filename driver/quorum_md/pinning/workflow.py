@@ -104,7 +104,7 @@ class _JobRun:
         }
         variable, group = workflow.ready.variable, workflow.group
         if not is_of_earlier_release(workflow.file.folder):
-            self.about["walls"] = [str(wall) for wall in variable._walls]
+            self.about["walls"] = [str(wall) for wall in variable.walls]
         engine = choose_engine(workflow.file)
         self.engine = engine(workflow.file, variable, group, folder.path, job.name)
 
@@ -180,12 +180,12 @@ class _JobRun:
                 time_fs = (at.done + done) * timestep_fs
                 rows.append(f"{time_fs:.10g} {' '.join(f'{x:.12g}' for x in self.engine.row())}\n")
             self.bar.update(run.interval_steps)
-            stopped = workflow._must_stop(start)
+            stopped = workflow.must_stop(start)
         if stage.recorded and workflow.root:
-            found = [stretch.moved(at.done) for stretch in self.engine._departures()]
-            if found and not at._departures:
+            found = [stretch.moved(at.done) for stretch in self.engine.departures()]
+            if found and not at.departures:
                 workflow.report(f"warning: {self.folder.job.name}: {found[0].sentence}")
-            at._departures += found
+            at.departures += found
         at.block += 1
         at.done += done
         if at.done >= stage.steps:
@@ -344,9 +344,9 @@ class Workflow(Groups):
             jobs, n_left = self.world.bcast(
                 self._sort_by_status(jobs) if self.world.rank == 0 else None
             )
-            self._regroup(choose_ranks_per_job(self.layouts, n_left))
+            self.regroup(choose_ranks_per_job(self.layouts, n_left))
         # round robin: solids and liquids of one temperature go to different groups
-        return self._share(jobs, self.run_job)
+        return self.share(jobs, self.run_job)
 
     def _sort_by_status(self, jobs: list[Planned]) -> tuple[list[Planned], int]:
         """Return jobs with the unfinished ones first, and the number of those; else of all."""

@@ -57,9 +57,9 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
     run = _without_early_departures(replace(run, digests=_digests(run)))
     run = check_ensemble(judge_changes(run, run.biases))
-    run = replace(run, _momenta=run._momenta or _find_momenta(run))
+    run = replace(run, momenta=run.momenta or _find_momenta(run))
     volume_A3 = _volume_per_atom_A3(run)
-    is_open = Trait.OPEN_BOUNDARY in run._traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
+    is_open = Trait.OPEN_BOUNDARY in run.traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
     if reason := vapour(run.table.models, np.inf if is_open else volume_A3):
         run = replace(run, doubts=(*run.doubts, reason))
     if len(run.steps) < 2:
@@ -68,16 +68,16 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     relaxation = Relaxation(
         len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
     )
-    return replace(run, _relaxation=_relaxation_of(run, relaxation))
+    return replace(run, relaxation=_relaxation_of(run, relaxation))
 
 
 def _find_momenta(run: Run) -> Momenta | None:
     """Return the heat capacity of the momenta of a run whose reader has not counted them."""
-    if not run._sampling.has_momenta:
+    if not run.sampling.has_momenta:
         return Momenta(0.0)
-    restraints = run._traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
-    if run.n_atoms and restraints == {Trait.HELD_ATOMS} and run._n_held > 0:
-        return Momenta(FREE.capacity_kB - run._n_held / (2 * run.n_atoms))
+    restraints = run.traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
+    if run.n_atoms and restraints == {Trait.HELD_ATOMS} and run.n_held > 0:
+        return Momenta(FREE.capacity_kB - run.n_held / (2 * run.n_atoms))
     for column in filter(None, map(run.table.get, _KINETIC_OF_ALL)):
         unit_eV = run.unit_eV(column)
         if unit_eV and run.n_atoms and run.n_beads == column.values.ndim == 1:
@@ -98,15 +98,15 @@ def _volume_per_atom_A3(run: Run) -> float:
 def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
     """Return an assembled run with the motions from mean square displacements that it lacks."""
     usable = {name: x for name, x in displacements_A2.items() if 0 < np.ptp(x) < np.inf}
-    if not (usable and run._relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
+    if not (usable and run.relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
         return run
     motions = tuple(motion_of(name, values, volume_A3) for name, values in usable.items())
-    return replace(run, _relaxation=_with_motions(run._relaxation, motions, run))
+    return replace(run, relaxation=_with_motions(run.relaxation, motions, run))
 
 
 def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
     """Add motions, unless they are one column for several elements, of which a fast one flows."""
-    is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
+    is_mixture = run.traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
     hides_slow_atoms = is_mixture and [motion.state for motion in motions] == ["flows"]
     return relaxation if hides_slow_atoms else replace(relaxation, motions=motions)
 
@@ -121,30 +121,30 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
             return {x.name: x.values for x in columns if x.values.std() < np.inf and fluctuates(x)}
 
     def motions_along(replica: int) -> tuple[Motion, ...]:
-        own = run._replicas == replica
-        columns = series(roles._displacements).items()
+        own = run.replicas == replica
+        columns = series(roles.displacements).items()
         return tuple(motion_of(name, values[own], volume_A3) for name, values in columns)
 
-    if Trait.SWAPS in run._traits:
-        rarest = run._swaps.turnover(run.steps, run._replicas) if run._swaps else UNCOUNTED
+    if Trait.SWAPS in run.traits:
+        rarest = run.swaps.turnover(run.steps, run.replicas) if run.swaps else UNCOUNTED
         relaxation = replace(relaxation, rarest=rarest)
-    if Trait.SWAPS in run._traits and not run.exchange:
-        counts = [x.values for x in map(run.table.get, roles._accepted_swaps) if x]
+    if Trait.SWAPS in run.traits and not run.exchange:
+        counts = [x.values for x in map(run.table.get, roles.accepted_swaps) if x]
         # a restart may begin to count anew, and each swap moves two atoms
         n_moved = 2 * sum(np.maximum(np.diff(values), 0).sum() for values in counts)
-        is_known = counts and len(counts) == len(roles._accepted_swaps)
+        is_known = counts and len(counts) == len(roles.accepted_swaps)
         swaps = n_moved / run.n_atoms if is_known and run.n_atoms else np.nan
-        tried = 2 * run._swap_trials * relaxation.n_steps / (run.n_atoms or 1)
+        tried = 2 * run.swap_trials * relaxation.n_steps / (run.n_atoms or 1)
         relaxation = replace(relaxation, swaps=float(swaps), tried_swaps=tried)
     if len(run.steps) < FEWEST_ROWS:
         return relaxation
     if (volume_A3 := _volume_per_atom_A3(run)) > 0:
-        motions = typical_motions(run._replicas, motions_along)
+        motions = typical_motions(run.replicas, motions_along)
         relaxation = _with_motions(relaxation, motions, run)
     if run.exchange:  # its columns jump between replicas, which its errors follow
         return relaxation
     names = run.part(slice(None, None, block_length(len(run.steps)))).names()
-    ignored = (*roles._wandering, *(bias.column for bias in run.biases))
+    ignored = (*roles.wandering, *(bias.column for bias in run.biases))
     slow = series([name for name in names if not is_one_of(name, ignored)])
     # a column that only rises or only falls is a clock or a set point
     slow = {name: x for name, x in slow.items() if np.diff(x).min() < 0 < np.diff(x).max()}
@@ -160,7 +160,7 @@ def _digests(run: Run) -> tuple[str, ...]:
 
     A run is known by its last energies, which neither a copy nor a longer equilibration changes.
     """
-    marks = [run._fingerprints[-1:].tobytes()]
+    marks = [run.fingerprints[-1:].tobytes()]
     if run.exchange:
         marks.append(bytes(Path(run.exchange).resolve()))
     return tuple(hashlib.sha256(mark).hexdigest()[:16] for mark in marks)
@@ -183,7 +183,7 @@ def count_transient_frames(run: Run) -> int:
 
     Without an energy, all columns that are known to depend on the state take its place.
     """
-    if Trait.NO_ENERGY in run._traits:
+    if Trait.NO_ENERGY in run.traits:
         roles = run.roles
         series = [
             x.values
@@ -191,7 +191,7 @@ def count_transient_frames(run: Run) -> int:
             if is_one_of(
                 x.name, roles.positions + roles.momenta + roles.forces + roles.with_members
             )
-            and not is_one_of(x.name, roles.no_observable + roles._wandering + roles.accumulated)
+            and not is_one_of(x.name, roles.no_observable + roles.wandering + roles.accumulated)
             and x.values.ndim == 1
             and np.isfinite(x.values).all()
             and fluctuates(x)

@@ -14,6 +14,7 @@ from ..migrations.pickles import Restorable
 from .plumed import PlumedFacts
 
 ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column
+_DETAILS = ("_stated_source", "inputs")  # fields that a record keeps apart, with a format
 _FORMAT = Format("quorum-md biases", 1)
 
 
@@ -42,12 +43,12 @@ class Bias(Restorable):
     column: str  # column of its energy, which the run may lack; "" if it reports none
     in_energies: bool  # the energies of the run contain it
     definition: str = ""  # equal for equal biases
-    _stated_source: Source | None = field(default=None, compare=False)  # see `_source`
+    _stated_source: Source | None = field(default=None, compare=False)  # see `source`
     # its PLUMED inputs; the <bias> of i-PI has an entry for each force field
-    _inputs: tuple[PlumedFacts, ...] = field(default=(), compare=False)
+    inputs: tuple[PlumedFacts, ...] = field(default=(), compare=False)
 
     @property
-    def _source(self) -> Source:
+    def source(self) -> Source:
         """The code that applied it. Records and pickles up to 0.6.0 have that only in the name."""
         if self._stated_source:
             return self._stated_source
@@ -56,18 +57,18 @@ class Bias(Restorable):
         return STYLES.get(self.name.partition("(")[2].rstrip(")"), Source.FIX)
 
     @property
-    def _may_be_plumed(self) -> bool:
-        return self._source in (Source.FIX_PLUMED, Source.FIX_QUORUM, Source.IPI)
+    def may_be_plumed(self) -> bool:
+        return self.source in (Source.FIX_PLUMED, Source.FIX_QUORUM, Source.IPI)
 
-    def _list_actions(self) -> Iterator[tuple[PlumedFacts, Action]]:
+    def list_actions(self) -> Iterator[tuple[PlumedFacts, Action]]:
         """Yield the actions of PLUMED that apply it, each with its input."""
-        return ((facts, action) for facts in self._inputs for action in facts.biases)
+        return ((facts, action) for facts in self.inputs for action in facts.biases)
 
 
 def encode_biases(biases: Sequence[Bias]) -> dict[str, str]:
     """Return the attributes that hold the biases of a run in a record."""
-    public = [{k: v for k, v in vars(bias).items() if k[0] != "_"} for bias in biases]
-    details = [{"source": x._source, "inputs": [*map(vars, x._inputs)]} for x in biases]
+    public = [{k: v for k, v in vars(bias).items() if k not in _DETAILS} for bias in biases]
+    details = [{"source": x.source, "inputs": [*map(vars, x.inputs)]} for x in biases]
     stamped = _FORMAT.stamped({"biases": details})
     return {"biases": json.dumps(public), "bias_details": json.dumps(stamped)}
 
@@ -79,7 +80,7 @@ def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
         return tuple(Bias(**fields) for fields in public)
     stored = _FORMAT.check(json.loads(attributes["bias_details"]), path, "write it again")
     return tuple(
-        Bias(**fields, _stated_source=Source(x["source"]), _inputs=(*map(_decode, x["inputs"]),))
+        Bias(**fields, _stated_source=Source(x["source"]), inputs=(*map(_decode, x["inputs"]),))
         for fields, x in zip(public, stored["biases"], strict=True)
     )
 

@@ -29,7 +29,7 @@ CURE = "for metadynamics print rbias (CALC_RCT), and give --bias COLVAR:LABEL.rb
 
 def add_biases(run: Run, biases: Collection[Bias]) -> Run:
     """Return a run with its biases, and with the actions in their inputs that are unsupported."""
-    inputs = [facts for bias in biases for facts in bias._inputs]
+    inputs = [facts for bias in biases for facts in bias.inputs]
     unsupported = [setting for facts in inputs for setting in _find_unsupported(facts)]
     unread = [facts.file for facts in inputs if facts.is_updated and not facts.is_read]
     notes = [f"{name} cannot be read, so its bias is judged by its energy alone" for name in unread]
@@ -37,7 +37,7 @@ def add_biases(run: Run, biases: Collection[Bias]) -> Run:
         run,
         notes=(*run.notes, *notes),
         biases=tuple(bias for bias in biases if not _only_observes(bias, run)),
-        _sampling=run._sampling.add_unsupported(unsupported),
+        sampling=run.sampling.add_unsupported(unsupported),
     )
 
 
@@ -56,8 +56,8 @@ def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
 def _only_observes(bias: Bias, run: Run) -> bool:
     """Return whether PLUMED applied no force, according to both its input and the run."""
     column = run.table.get(bias.column)
-    is_read = bool(bias._inputs) and all(facts.is_read for facts in bias._inputs)
-    return is_read and not any(bias._list_actions()) and not (column and column.values.any())
+    is_read = bool(bias.inputs) and all(facts.is_read for facts in bias.inputs)
+    return is_read and not any(bias.list_actions()) and not (column and column.values.any())
 
 
 def judge_changes(
@@ -71,7 +71,7 @@ def judge_changes(
     These replace the doubts of an earlier call. `biases` are all that acted. `named` are the labels
     of the actions that are taken off, and `normalised` those whose weights are without c(t).
     """
-    if not any(facts.is_read for bias in biases for facts in bias._inputs):
+    if not any(facts.is_read for bias in biases for facts in bias.inputs):
         return run
     doubts = []
     for facts, action in list_changing(run, biases):
@@ -107,7 +107,7 @@ def list_changing(run: Run, biases: Collection[Bias]) -> list[tuple[PlumedFacts,
     return [
         (facts, action)
         for bias in biases
-        for facts, action in bias._list_actions()
+        for facts, action in bias.list_actions()
         if len(run.steps) and _changes(action, facts, bias, run)
     ]
 
@@ -119,7 +119,7 @@ def _changes(action: Action, facts: PlumedFacts, bias: Bias, run: Run) -> bool:
     if action.name == "MOVINGRESTRAINT":  # it stays as it is after its last step
         ends = [read_number(action, key, math.inf) for key in action.keywords if key[:4] == "STEP"]
         return bool(first_step < max(ends, default=math.inf))
-    step_fs = TIMES_FS["ps"] if bias._source == Source.IPI else run.timestep_fs
+    step_fs = TIMES_FS["ps"] if bias.source == Source.IPI else run.timestep_fs
     end_fs = read_number(action, "UPDATE_UNTIL", math.inf) * (facts.time_fs or math.inf)
     has_ended = first_step * (step_fs or 0.0) >= end_fs
     return not (has_ended or is_frozen(action, facts.actions, run.steps.max()))

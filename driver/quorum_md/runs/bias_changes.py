@@ -43,7 +43,7 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
         return  # `judge_changes` names the action
     if stated is None:
         for bias in run.biases:
-            has_memory = bias._source != Source.FIX
+            has_memory = bias.source != Source.FIX
             column = run.table.get(bias.column)
             if has_memory and column and (unit_eV := run.unit_eV(column)):
                 yield from _drift(bias.column, column.values * unit_eV, run.kT_eV)

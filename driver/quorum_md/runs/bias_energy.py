@@ -50,7 +50,7 @@ class StatedBias:
 
 def _is_late(bias: Bias) -> bool:
     """True for LAMMPS's `fix plumed`, which asks for the energy before PLUMED has computed it."""
-    return bias._source == Source.FIX_PLUMED
+    return bias.source == Source.FIX_PLUMED
 
 
 def paired(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
@@ -67,7 +67,7 @@ def paired(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
             break
     else:
         return run, stated
-    frames = np.flatnonzero((np.diff(run.steps) == 1) & ~np.isin(run.steps[1:], run._starts))
+    frames = np.flatnonzero((np.diff(run.steps) == 1) & ~np.isin(run.steps[1:], run.starts))
     if len(frames) < len(run.steps) // 2:
         raise QuorumError(
             f"--bias {stated.name}: {bias.name} reports the bias of the step before, and "
@@ -112,7 +112,7 @@ def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     if run.table.has(stated.name):  # it may be a part of a bias
         sources = [bias for bias in sources if bias.column == stated.name.split("[")[0]] or sources
     else:
-        sources = [bias for bias in sources if bias._may_be_plumed] or sources
+        sources = [bias for bias in sources if bias.may_be_plumed] or sources
         if contradicted := [bias for bias in sources if bias in reports]:
             bias = contradicted[0]
             raise QuorumError(
@@ -173,9 +173,9 @@ def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run
 
 def _has_further_parts(bias: Bias, stated: StatedBias) -> bool:
     """Return whether the inputs of a bias show actions or force fields besides the stated ones."""
-    if {facts.is_read for facts in bias._inputs} == {True, False}:
+    if {facts.is_read for facts in bias.inputs} == {True, False}:
         return True
-    return not all(is_among(action, stated.labels) for _, action in bias._list_actions())
+    return not all(is_among(action, stated.labels) for _, action in bias.list_actions())
 
 
 def _find_held_eV(run: Run, stated: StatedBias, bias: Bias, rest: _Report | None) -> Array | None:
@@ -183,7 +183,7 @@ def _find_held_eV(run: Run, stated: StatedBias, bias: Bias, rest: _Report | None
 
     None if no file has it.
     """
-    if stated.before_eV is not None and not np.isin(run.steps[1:], run._starts).any():
+    if stated.before_eV is not None and not np.isin(run.steps[1:], run.starts).any():
         return stated.before_eV
     is_whole = stated.unnamed_eV is None and not _has_further_parts(bias, stated)
     return rest.energy_eV if rest and rest.is_bias_alone(stated) and is_whole else None
@@ -198,11 +198,11 @@ def _withhold_energies(run: Run, bias: Bias) -> Run:
         f"{run.roles.driving} holds the energy of {bias.name} of the step before, which no file "
         f"has; add {bias.column} to thermo_style, or PRINT with STRIDE=1 in one run"
     )
-    return replace(run, _energy_problem=problem).with_note(f"left out: energies, as {problem}")
+    return replace(run, energy_problem=problem).with_note(f"left out: energies, as {problem}")
 
 
 def _subtracted(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) -> Run:
-    run = replace(run, _removed_biases=(*run._removed_biases, bias))
+    run = replace(run, removed_biases=(*run.removed_biases, bias))
     if is_whole:
         run = replace(run, biases=tuple(other for other in run.biases if other is not bias))
     if not bias.in_energies or acted_eV is None:
@@ -217,7 +217,7 @@ def _subtracted(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) ->
 
 def find_copies(freed: Run, stated: StatedBias) -> tuple[str, ...]:
     """Return the names of the columns that hold the energy of a removed bias, in any unit."""
-    reports = [_report(freed, bias) for bias in freed._removed_biases]
+    reports = [_report(freed, bias) for bias in freed.removed_biases]
     known = [stated.weighting_eV, stated.acted_eV, *(x.energy_eV for x in reports if x)]
     return tuple(
         column.name
@@ -355,7 +355,7 @@ def _rest_of_energy(run: Run, bias: Bias) -> _Report | None:
 
 
 def _is_shifted(bias: Bias) -> bool:
-    return bias._source in (Source.FIX_PLUMED, Source.IPI)
+    return bias.source in (Source.FIX_PLUMED, Source.IPI)
 
 
 def _fluctuation_eV(energy_eV: Array) -> float:
@@ -381,7 +381,7 @@ def find_inputs(run: Run, labels: Collection[str]) -> list[PlumedFacts]:
 
     The list is empty if that may also have been an input which cannot be read, or another program.
     """
-    every = [facts for bias in run.biases for facts in bias._inputs]
+    every = [facts for bias in run.biases for facts in bias.inputs]
     named = {label for label in labels if label != ALL and not label.startswith("@")}
     if not named:
         return every if all(facts.is_read for facts in every) else []
@@ -437,10 +437,10 @@ def choose_column_eV(run: Run, column: Column, given: str) -> float:
             )
         return own_eV
     for bias in run.biases:
-        if bias._source == Source.FIX_QUORUM and column.name.startswith(f"{bias.column}["):
-            return choose_energy_eV(bias._inputs, given, column.name)  # a value of its input
+        if bias.source == Source.FIX_QUORUM and column.name.startswith(f"{bias.column}["):
+            return choose_energy_eV(bias.inputs, given, column.name)  # a value of its input
         # the record of an exchange whose logs were removed
-        if bias._source != Source.IPI and column.name == bias.column:
+        if bias.source != Source.IPI and column.name == bias.column:
             known = dict.fromkeys(system.energy for system in LAMMPS_UNITS.values())
             if energy_unit_eV(given) not in map(energy_unit_eV, known):
                 raise QuorumError(

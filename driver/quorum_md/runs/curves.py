@@ -33,7 +33,7 @@ class Scanned:
 
     def of(self, run: Run) -> float:
         """Its value in a run."""
-        return run.temperature_K if self is TEMPERATURE else float(run._pressure_GPa or 0.0)
+        return run.temperature_K if self is TEMPERATURE else float(run.pressure_GPa or 0.0)
 
     def state(self, x: float, run: Run) -> tuple[float, float | None]:
         """Temperature in K and pressure in bar where it is x, and the other is that of a run."""
@@ -85,7 +85,7 @@ class PooledCurve:
     @cached_property
     def _columns_of_members(self) -> dict[int, Column]:
         """By their place, the columns with members of which a fluctuation is made."""
-        fluctuation = self.frames._fluctuation(self.observable.name)
+        fluctuation = self.frames.fluctuation(self.observable.name)
         sources = [x.partition(",")[0] for x in fluctuation.sources.values()] if fluctuation else []
         return {
             k: column
@@ -109,7 +109,7 @@ class PooledCurve:
         return (volumes := volumes_A3(self.frames)) - volumes[0]
 
     @cached_property
-    def _values(self) -> tuple[Array, Array]:
+    def values(self) -> tuple[Array, Array]:
         """(n, members or 1) values of a plain observable, and (n,) their mean."""
         values = self.observable.values
         n_members = values.shape[1] if self.observable.committee else 1
@@ -150,9 +150,9 @@ class PooledCurve:
 
     def _in_frames(self, x: float, variant: Variant, weights: Array) -> Array:
         """(n,) values whose average with these weights is the observable."""
-        fluctuation = self.frames._fluctuation(self.observable.name)
+        fluctuation = self.frames.fluctuation(self.observable.name)
         if fluctuation is None:
-            return _towards(*self._values, self.observable.committee, variant)
+            return _towards(*self.values, self.observable.committee, variant)
         columns = [*self.frames.table.columns]
         for k, column in self._columns_of_members.items():
             values = _towards(column.values, column.values.mean(axis=1), column.committee, variant)
@@ -167,7 +167,7 @@ class PooledCurve:
             pressure_bar=pressure_bar,
             weights=ensemble.known_weights(weights, self.pool.lengths),
         )
-        response = fluctuation.over(self.observable._divisor).response(alone)
+        response = fluctuation.over(self.observable.divisor).response(alone)
         return values_of_one(response, weights)[:, self.part]
 
     def variance(self, influences: Array) -> Variance:
@@ -188,8 +188,8 @@ class PooledCurve:
     def order(self) -> Array:
         """(n,) the quantity that tells the two sides of a transition apart: the observable, or, if
         that follows from fluctuations, the enthalpy or the volume."""
-        if self.frames._fluctuation(self.observable.name) is None:
-            return self._values[1]
+        if self.frames.fluctuation(self.observable.name) is None:
+            return self.values[1]
         return self.scanned.conjugate(self.frames)
 
 

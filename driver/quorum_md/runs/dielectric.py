@@ -118,9 +118,9 @@ class Dielectric:
         self._steps, self._volumes_A3, self._frames = steps, volumes_A3, frames
         self._notes: list[str] = []
         sources = sources_in(name)
-        self._dipoles = self._values(table, sources[DIPOLE], DIPOLE)
+        self._dipoles = self.values(table, sources[DIPOLE], DIPOLE)
         if POLARISABILITY in sources:
-            tensors = self._values(table, sources[POLARISABILITY], POLARISABILITY)
+            tensors = self.values(table, sources[POLARISABILITY], POLARISABILITY)
             self._electronic = _Values(*map(self._components, tensors))
         else:
             zeros = self._components(np.zeros((len(steps), 1, 3, 3)))
@@ -128,7 +128,7 @@ class Dielectric:
             self._notes.append("without polarisability=…, electrons add nothing: ε∞ is 1")
         self._mean = self._of_driving(self._dipoles.paired.mean(axis=1))
 
-    def _values(self, table: Table, source: str, quantity: str) -> _Values:
+    def values(self, table: Table, source: str, quantity: str) -> _Values:
         column, shape = _with_unit(table, source, quantity), SHAPES[quantity]
         if column is None and without_crystal(source)[1]:
             raise QuorumError(

@@ -37,7 +37,7 @@ _NOT_THERMAL = {Trait.MODE_TEMPERATURES, Trait.FROZEN_CENTROIDS, Trait.INTEGRATE
 
 def check_ensemble(run: Run) -> Run:
     """Return a run with the reasons against the ensemble that it states."""
-    if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run._traits:
+    if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run.traits:
         run = _check_baths(run)
     doubts = (*full_sentences(run, run.doubts), *_check_settings(run))
     known = {*map(kind_of, doubts)}  # the rehearsal has its own words
@@ -54,8 +54,8 @@ def vouch_for_settings(runs: list[Run], names: Collection[str]) -> list[Run]:
     """
     if not names:
         return runs
-    found = [x for run in runs for x in run._sampling.unsupported]
-    if any(run._sampling.replica_files for run in runs):
+    found = [x for run in runs for x in run.sampling.unsupported]
+    if any(run.sampling.replica_files for run in runs):
         found.append(Unsupported(UNSORTED, ""))
     for name in names:
         if not any(x.is_among([name]) for x in found):
@@ -65,20 +65,20 @@ def vouch_for_settings(runs: list[Run], names: Collection[str]) -> list[Run]:
 
 
 def _vouch(run: Run, names: Collection[str]) -> Run:
-    sampling = replace(run._sampling, harmless=(*run._sampling.harmless, *names))
-    dropped = {*run._sampling.list_reasons()} - {*sampling.list_reasons()}
+    sampling = replace(run.sampling, harmless=(*run.sampling.harmless, *names))
+    dropped = {*run.sampling.list_reasons()} - {*sampling.list_reasons()}
     vouched = [x for x in sampling.unsupported if x.make_reason() in dropped]
     return replace(
         run,
         doubts=tuple(x for x in run.doubts if x not in dropped),
         notes=(*run.notes, *(f"{x.fact}; --harmless vouches for it" for x in vouched)),
-        _sampling=sampling,
+        sampling=sampling,
     )
 
 
 def _check_settings(run: Run) -> Iterator[Reason]:
     """Find the reasons that follow from the description of a run alone."""
-    sampling = run._sampling
+    sampling = run.sampling
     yield from sampling.list_reasons()
     if sampling.is_replay:
         yield Reason(
@@ -97,11 +97,11 @@ def _check_settings(run: Run) -> Iterator[Reason]:
 
 def _compare_cells(run: Run) -> Reason | None:
     """Find a property of the cell that no replica changes, but that differs between them."""
-    constants = {**run._sampling.cell_constants}
+    constants = {**run.sampling.cell_constants}
     columns = {f"the edge {edge} of the cell": x for edge, x in find_edges(run.table).items()}
     if volume := run.table.get(run.roles.volume):
         columns["the volume"] = volume
-    replicas = run._replicas
+    replicas = run.replicas
     numbers, first_rows, places = np.unique(replicas, return_index=True, return_inverse=True)
     for name, column in columns.items() if len(replicas) >= _FEWEST_ROWS + len(numbers) else ():
         of_replicas = column.values[first_rows]
@@ -121,7 +121,7 @@ def _compare_cells(run: Run) -> Reason | None:
 
 def _compare_stresses(run: Run) -> Reason | None:
     """Find a barostat that disagrees with its state. Exchanges pass its error on to all states."""
-    for place, (kept_bar, expected_bar) in run._sampling.stresses_bar.items():
+    for place, (kept_bar, expected_bar) in run.sampling.stresses_bar.items():
         if not math.isclose(kept_bar, expected_bar, rel_tol=_SAME_SETTING, abs_tol=_SAME_SETTING):
             fact = (
                 f"the barostat keeps {kept_bar:g} bar {place}, but exchanges assume "
@@ -140,7 +140,7 @@ def _check_baths(run: Run) -> Run:
     doubts.append(thermostat_doubt(*heat))
     run = replace(run, doubts=tuple(filter(None, doubts)))
     column = run.table.get(run.roles.temperature)
-    if run._sampling.has_momenta and column and column.unit == "kelvin" and column.values.ndim == 1:
+    if run.sampling.has_momenta and column and column.unit == "kelvin" and column.values.ndim == 1:
         return _check_temperature(run, column, *heat)
     return run
 
@@ -150,11 +150,11 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
     mean_K = column.values.mean()
     error_K = np.sqrt(float(variance_of_mean(column.values)))
     # held atoms lower the column, unless they have kept their initial velocities
-    expected_K = run.temperature_K * np.clip(mean_K / run.temperature_K, run._moving_part, 1)
+    expected_K = run.temperature_K * np.clip(mean_K / run.temperature_K, run.moving_part, 1)
     deviation = abs(mean_K - expected_K) / run.temperature_K
     # a temperature may leave out the centre of mass although the thermostat moves it
     most_K = run.temperature_K * (1 + _DOUBTED_IF_HEATED + 1 / max((run.n_atoms or 1) - 1, 1))
-    if (moves := run._sampling.heating_moves) and mean_K - 3 * error_K > most_K:
+    if (moves := run.sampling.heating_moves) and mean_K - 3 * error_K > most_K:
         fact = (
             f"{moves} changes masses, but not velocities, which heats the atoms from "
             f"{run.temperature_K:g} to {mean_K:.0f} K"
@@ -169,7 +169,7 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
         f"but {run.temperature_K:g} K is used for the averages"
     )
     reason = Reason(Kind.WRONG_ENSEMBLE, fact, "give that of the run")
-    if deviation <= (_DOUBTED_IF_STATED if run._sampling.states_temperature else _DOUBTED_IF_GIVEN):
+    if deviation <= (_DOUBTED_IF_STATED if run.sampling.states_temperature else _DOUBTED_IF_GIVEN):
         return run.with_note(reason)
     warn(reason)
     # the wrong temperature explains the other doubts on the ensemble
@@ -179,7 +179,7 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
 
 def heat_ratio(run: Run) -> tuple[float, float]:
     """cov(K, K + U)/(⟨K⟩ kT) and its error, of kinetic energy K; 1 in a canonical ensemble."""
-    if Trait.NO_ENERGY in run._traits or not run._sampling.has_momenta:
+    if Trait.NO_ENERGY in run.traits or not run.sampling.has_momenta:
         return _UNKNOWN
     for name in (*_KINETIC, run.roles.temperature):
         column = run.table.get(name)
@@ -188,7 +188,7 @@ def heat_ratio(run: Run) -> tuple[float, float]:
         unit_eV, added_eV = run.unit_eV(column), 0.0
         if name == run.roles.temperature:
             unit_eV = thermal_energy_eV(1.5 * (run.n_atoms or 0))
-            added_eV = run._n_held * run.kT_eV / 2
+            added_eV = run.n_held * run.kT_eV / 2
         if unit_eV and (kinetic_eV := unit_eV * column.values - added_eV).mean() > 0:
             total_eV = kinetic_eV + ensemble.reference_energies(run.energies_eV, run.reference)
             return covariance_ratio(total_eV, kinetic_eV, float(kinetic_eV.mean()) * run.kT_eV)
@@ -219,7 +219,7 @@ def work_ratio(run: Run) -> tuple[float, float]:
 
 def _find_pressures(run: Run) -> list[Column | None]:
     """Return the columns of the pressure along the edges that move; None for a missing one."""
-    fixed_edges = find_fixed_edges(run._sampling, run.table, run.roles.pressures)
+    fixed_edges = find_fixed_edges(run.sampling, run.table, run.roles.pressures)
     if not fixed_edges:
         return [run.table.get(name) for name in run.roles.pressures]
     free_edges = [(k, edge) for k, edge in enumerate("xyz") if edge not in fixed_edges]

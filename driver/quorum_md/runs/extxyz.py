@@ -98,9 +98,9 @@ class FrameAtoms:
         return replace(
             run,
             biases=(_SEMI_GRAND,) if is_semi_grand else (),
-            _traits=run._traits | {Trait.SWAPS},
-            _swapping=tuple(swaps),
-            _swaps=make_history([(run.steps, run._replicas, swaps)]),
+            traits=run.traits | {Trait.SWAPS},
+            swapping=tuple(swaps),
+            swaps=make_history([(run.steps, run.replicas, swaps)]),
         )
 
     def _join(self, chunks: dict[int, Array]) -> Array:
@@ -117,7 +117,7 @@ class FrameAtoms:
         self._n_bytes = 0
         if frames and any(name in _COLUMNS for name, *_ in frames[0].header.columns.fields):
             with suppress(QuorumError):
-                table = self._reader._table(frames, _COLUMNS)
+                table = self._reader.table(frames, _COLUMNS)
                 if "species" in table:
                     self._add_species(table["species"])
                 if table.get("momenta", np.empty(0)).shape[2:] == (3,):
@@ -264,7 +264,7 @@ def load_run(
         notes=notes,
         potentials=potentials,
         trajectories=() if of_gpumd else (str(path),),
-        _sampling=Sampling(states_temperature=False, has_steps=not of_gpumd),
+        sampling=Sampling(states_temperature=False, has_steps=not of_gpumd),
     )
     if reference is not None:
         run = replace(run, notes=tuple(note for note in notes if note != _ASSUMED_NOTE))

@@ -60,8 +60,8 @@ class Run(Protocol):
     @property
     def biases(self) -> tuple[Any, ...]: ...
     @property
-    def _sampling(self) -> Sampling: ...
-    def _committee_run(self) -> CommitteeRun: ...
+    def sampling(self) -> Sampling: ...
+    def committee_run(self) -> CommitteeRun: ...
 
 
 class Fluctuation(NamedTuple):
@@ -147,7 +147,7 @@ def _free_volumes_A3(run: Run, name: str) -> Array:
             f"{run.table.path}: {name} needs a volume that fluctuates, but it is constant; run at "
             "constant pressure"
         )
-    if edges := find_fixed_edges(run._sampling, run.table, run.roles.pressures):
+    if edges := find_fixed_edges(run.sampling, run.table, run.roles.pressures):
         raise QuorumError(
             f"{run.table.path}: {name} needs a barostat on all three edges, but one is fixed "
             f"({', '.join(edges)}); run with all of them free"
@@ -194,7 +194,7 @@ def _dielectric(run: Run, own: Fluctuation) -> Dielectric:
         )
     volumes_A3 = converted(table, volume, "volume")
     check_finite(table.path, run.steps, volumes_A3, "a volume")
-    return Dielectric(own.name, table, run.steps, volumes_A3, run._committee_run())
+    return Dielectric(own.name, table, run.steps, volumes_A3, run.committee_run())
 
 
 def _dielectric_response(run: Run, own: Fluctuation) -> Response:

@@ -35,7 +35,7 @@ def find_replica(run: Run, path: str) -> int | None:
 
     Raises `QuorumError` if the name fits the files of several replicas.
     """
-    files = run._sampling.replica_files
+    files = run.sampling.replica_files
     replicas = {replica for name in find_names(path, files) for replica in files[name]}
     if len(replicas) > 1:
         raise QuorumError(
@@ -47,7 +47,7 @@ def find_replica(run: Run, path: str) -> int | None:
 
 def find_system(run: Run, path: str) -> str:
     """Return the prefix of the system of i-PI that wrote a file; "" if its name does not tell."""
-    fitting = [x for x in run._sampling.prefixes if Path(path).name.startswith(f"{x}_")]
+    fitting = [x for x in run.sampling.prefixes if Path(path).name.startswith(f"{x}_")]
     return max(fitting, key=len, default="")
 
 
@@ -55,7 +55,7 @@ def check_system(run: Run, files: Sequence[Trajectory]) -> None:
     """Raise `QuorumError` for a file that another system of the same i-PI input has written."""
     for file in files:
         prefix = find_system(run, file.path)
-        if prefix and prefix != (own := run._sampling.prefixes[0]):
+        if prefix and prefix != (own := run.sampling.prefixes[0]):
             raise QuorumError(
                 f"--trajectory: {file.path} is of the system {prefix}, expected one of {own} for "
                 f"{run.table.path}; give the files of all systems that are averaged"
@@ -71,9 +71,9 @@ def sort_by_state(run: Run, files: Sequence[Trajectory]) -> list[Trajectory]:
     if not files or None in replicas:
         return [*files]
     whole = copy(files[0])
-    whole._first = None
-    whole._parts = [
-        file._with_steps(run.steps[run._replicas == replica])
+    whole.first_frames = None
+    whole.parts = [
+        file.with_steps(run.steps[run.replicas == replica])
         for file, replica in zip(files, replicas, strict=True)
     ]
     if next(whole.scan(), None) is None:
@@ -86,14 +86,14 @@ def sort_by_state(run: Run, files: Sequence[Trajectory]) -> list[Trajectory]:
 
 def doubt_unsorted_frames(run: Run, files: Sequence[Trajectory]) -> Run:
     """Return a run with a doubt for a file that may follow a replica, but has an unknown name."""
-    parts = [part for file in files for part in file._parts or [file]]
-    if not run._sampling.replica_files or all(x._steps is not None for x in parts):
+    parts = [part for file in files for part in file.parts or [file]]
+    if not run.sampling.replica_files or all(x.steps is not None for x in parts):
         return run
     path = next(x.path for x in parts if find_replica(run, x.path) is None)
     fact = f"no replica's log names {path}, which may hold frames of all temperatures"
     remedy = "give the dumps under their first names"
-    sampling = run._sampling.add_unsupported([Unsupported(UNSORTED, fact, remedy)])
-    return check_ensemble(replace(run, _sampling=sampling))
+    sampling = run.sampling.add_unsupported([Unsupported(UNSORTED, fact, remedy)])
+    return check_ensemble(replace(run, sampling=sampling))
 
 
 def match_intervals(trajectory: Trajectory, rows: Integers, energies_eV: Array) -> tuple[int, int]:
@@ -118,7 +118,7 @@ def match_intervals(trajectory: Trajectory, rows: Integers, energies_eV: Array) 
 
 def number_frames(run: Run, trajectory: Trajectory) -> Trajectory:
     """Give the frames of GPUMD the steps of their rows; other files are returned as they are."""
-    if run._sampling.has_steps or trajectory._places is not None or trajectory._first_step:
+    if run.sampling.has_steps or trajectory.places is not None or trajectory.first_step:
         return trajectory
     stride = run.stride
     first_frame, first_row = match_intervals(trajectory, run.steps // stride, run.energies_eV[:, 0])
@@ -131,9 +131,9 @@ def number_frames(run: Run, trajectory: Trajectory) -> Trajectory:
             "observer0.xyz"
         )
     n_frames = first_frame * (int(run.steps[-1]) // stride + 1)
-    numbered = trajectory._with_places([range(first_frame - 1, n_frames, first_frame)])
+    numbered = trajectory.with_places([range(first_frame - 1, n_frames, first_frame)])
     numbered.every = stride * first_row
-    numbered._first_step = stride * (first_row - 1)
+    numbered.first_step = stride * (first_row - 1)
     return numbered
 
 

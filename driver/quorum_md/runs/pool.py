@@ -56,7 +56,7 @@ def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     bias_eV = stated.weighting_eV
     freed, stated = taken_off(run, stated)
     freed = judge_changes(freed, run.biases, stated.labels, stated.normalised)
-    freed = replace(freed, _bias_columns=find_copies(freed, stated))
+    freed = replace(freed, bias_columns=find_copies(freed, stated))
     weights = ensemble.bias_weights(bias_eV, kT_eV=run.kT_eV)
     weights = replace(weights, exchanges=exchanges_of_runs([run]))
     n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
@@ -66,8 +66,8 @@ def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
         f"{n_effective:.0f} of {len(bias_eV)} frames are left"
     )
     # a bias makes columns slow on purpose; the weighted series are judged in their place
-    relaxation = run._relaxation and replace(run._relaxation, independent=np.inf)
-    freed = replace(freed, _traits=run._traits - {Trait.GROWING_BIAS}, _relaxation=relaxation)
+    relaxation = run.relaxation and replace(run.relaxation, independent=np.inf)
+    freed = replace(freed, traits=run.traits - {Trait.GROWING_BIAS}, relaxation=relaxation)
     doubts = tuple(filter(None, (doubt_of_change(run, stated), *freed.doubts)))
     return replace(freed, weights=weights, bias_eV=bias_eV, doubts=doubts).with_note(note), stated
 
@@ -182,8 +182,8 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     weights = replace(
         weights,
         exchanges=exchanges_of_runs(runs),
-        _changes_state=first.weights is None,
-        _advice=_advice_on_weights(runs, target, target_bar) or weights._advice,
+        changes_state=first.weights is None,
+        advice=_advice_on_weights(runs, target, target_bar) or weights.advice,
     )
     n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
     temperatures = ", ".join(dict.fromkeys(f"{state[0]:g}" for state in states))
@@ -196,7 +196,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
         notes.append(f"left out: {', '.join(lost)} (not in all runs, or in other units)")
     return replace(
         joined,
-        _relaxation=_relaxation_of(runs, [x.sum() for x in np.split(weights.values, starts)]),
+        relaxation=_relaxation_of(runs, [x.sum() for x in np.split(weights.values, starts)]),
         temperature_K=target,
         reference_name=first.roles.driving if are_windows(runs) else first.reference_name,
         pressure_bar=target_bar,
@@ -234,7 +234,7 @@ def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation 
     kelvins, bars = {x[0] for x in totals}, {x[1] for x in totals}
     states = []
     for (kelvin, bar), weight in totals.items():
-        parts = [x._relaxation for x in runs if x._relaxation and state_of(x) == (kelvin, bar)]
+        parts = [x.relaxation for x in runs if x.relaxation and state_of(x) == (kelvin, bar)]
         if parts and weight >= _CARRIES * max(totals.values()):
             words = [f"{kelvin:g} K"] if len(kelvins) > 1 else []
             words += [f"{bar * BAR_GPA:g} GPa"] if len(bars) > 1 else []
@@ -271,7 +271,7 @@ def check_pool(runs: Sequence[Run], one_temperature: bool) -> None:
     needs_energy = not one_temperature or len({*map(state_of, runs)}) > 1
     for run in runs:
         if needs_energy:
-            run._require_energy("reweighting between states")
+            run.require_energy("reweighting between states")
         if problem := find_pooling_problem(run, runs[0], len(runs) > 1, one_temperature):
             raise QuorumError(f"{run.table.path}: {problem}")
 
@@ -323,7 +323,7 @@ def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -
     freed = [x.weights is not None for x in (run, first)]
     if several and any(freed) and not (all(freed) and run.exchange == first.exchange != ""):
         return "is biased, and other runs do not say what its bias is there; average it alone"
-    removed = [[bias.definition for bias in x._removed_biases] for x in (run, first)]
+    removed = [[bias.definition for bias in x.removed_biases] for x in (run, first)]
     is_equal = run.biases == first.biases and removed[0] == removed[1]
     is_window = several and are_windows([run, first])
     is_state = run.exchange == first.exchange != "" and run.reference_name != first.reference_name
@@ -362,7 +362,7 @@ def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -
 
 
 def _acting(run: Run) -> str:
-    biases = dict.fromkeys((*run._removed_biases, *run.biases))
+    biases = dict.fromkeys((*run.removed_biases, *run.biases))
     return ", ".join(f"{bias.name} {bias.definition}" for bias in biases) or "no bias"
 
 
@@ -401,10 +401,10 @@ def _joined(runs: Sequence[Run]) -> Run:
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),
-        _traits=frozenset(trait for run in runs for trait in run._traits),
+        traits=frozenset(trait for run in runs for trait in run.traits),
         departures=tuple(sorted((x for run in runs for x in run.departures), key=lambda x: x.step)),
         digests=tuple(dict.fromkeys(digest for run in runs for digest in run.digests)),
         weights=None,
         bias_eV=None,
-        _window=None,
+        window=None,
     )

@@ -184,7 +184,7 @@ def _shared(run: Run, others: Sequence[Run]) -> float:
     fractions = [0.0]
     for other in others:
         here, there = tables.match_steps(("", run.steps), ("", other.steps), least=0)
-        ours, theirs = run._fingerprints[here], other._fingerprints[there]
+        ours, theirs = run.fingerprints[here], other.fingerprints[there]
         if len(ours) > 1 and ours.shape == theirs.shape:
             same = np.isclose(ours, theirs, rtol=1e-8, atol=0)[1:].all(axis=1)
             fractions.append(float(same.mean()))

@@ -74,19 +74,19 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
                 stresses_bar=_list_stresses_bar(scripts, states),
             )
         states = [
-            replace(run, _sampling=sampling.add_unsupported(run._sampling.unsupported))
+            replace(run, sampling=sampling.add_unsupported(run.sampling.unsupported))
             for run in states
         ]
     states = [add_momenta(add_held_atoms(run, script), script) for run in states]
     states = [add_bias_units(run, script) for run in states]
     history = make_history(
-        (run.steps, run._replicas, _own_counts(run) or count_swaps(run, script)) for run in states
+        (run.steps, run.replicas, _own_counts(run) or count_swaps(run, script)) for run in states
     )
     if not history and Trait.SWAPS not in traits_of(script):
         return [*states]
     swapping = find_swapping(script)
     return [
-        replace(run, _traits=run._traits | {Trait.SWAPS}, _swapping=swapping, _swaps=history)
+        replace(run, traits=run.traits | {Trait.SWAPS}, swapping=swapping, swaps=history)
         for run in states
     ]
 
@@ -101,7 +101,7 @@ def _read_script(folder: Path, state: int) -> Script:
 def _list_cell_constants(scripts: Sequence[Script]) -> dict[str, list[float]]:
     """Return what no state's barostat changes, for each of the cells with which they began."""
     motions = [describe_cell_motion(x) for x in scripts]
-    cells_A = [np.array(x._cell_A) for x in scripts if x._cell_A]
+    cells_A = [np.array(x.cell_A) for x in scripts if x.cell_A]
     if not motions[0].free or any(x != motions[0] for x in motions):
         return {}
     constants = [list_cell_constants(motions[0], cell_A) for cell_A in cells_A]
@@ -134,8 +134,7 @@ VERSION = 1
 # fields of `ColumnRoles` that are stored as lists
 _LISTED_ROLES = (
     "positions with_driving with_members no_observable momenta forces energies pressures "
-    "accumulated _displacements _accepted_swaps _point_dipoles _wandering _inherited "
-    "_block_averages"
+    "accumulated displacements accepted_swaps point_dipoles wandering inherited block_averages"
 )
 
 
@@ -150,7 +149,7 @@ def write_records(
     import h5py
 
     for run in runs:
-        run._require_energy("a record")
+        run.require_energy("a record")
         if run.weights is not None:
             raise QuorumError(f"{run.table.path}: its frames are weighted; write runs as sampled")
     content = io.BytesIO()
@@ -223,45 +222,45 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
     if run.damping_time_fs is not None:
         group.attrs["damping_time_fs"] = run.damping_time_fs
-    if run._stages.stages:
-        group.attrs["stages"] = run._stages.as_json()
-    if run._dump_steps.by_file:
-        group.attrs["dump_steps"] = run._dump_steps.as_json()
-    if run._momenta:
-        group.attrs["kinetic_heat_capacity"] = list(run._momenta)
-    if run._n_held:
-        group.attrs["n_held"] = run._n_held
-    if run._moving_part < 1:
-        group.attrs["moving_part"] = run._moving_part
-    if run._swapping:
-        group.attrs["swapping"] = list(run._swapping)
-    if swaps := run._swaps:
+    if run.stages.stages:
+        group.attrs["stages"] = run.stages.as_json()
+    if run.dump_steps.by_file:
+        group.attrs["dump_steps"] = run.dump_steps.as_json()
+    if run.momenta:
+        group.attrs["kinetic_heat_capacity"] = list(run.momenta)
+    if run.n_held:
+        group.attrs["n_held"] = run.n_held
+    if run.moving_part < 1:
+        group.attrs["moving_part"] = run.moving_part
+    if run.swapping:
+        group.attrs["swapping"] = list(run.swapping)
+    if swaps := run.swaps:
         table = np.column_stack([swaps.steps, swaps.replicas, swaps.per_atom])
         write_dataset(group, "swaps", table, "")
         group["swaps"].attrs["elements"] = list(swaps.elements)
-    group.attrs["sampling"] = run._sampling.as_json()
-    group.attrs["traits"] = sorted(trait.value for trait in run._traits)
+    group.attrs["sampling"] = run.sampling.as_json()
+    group.attrs["traits"] = sorted(trait.value for trait in run.traits)
     doubts = map(as_reason, full_sentences(run, run.doubts))
     group.attrs["doubts"] = json.dumps([[x.kind.value, x.fact, x.advice, x.level] for x in doubts])
-    if Trait.SHARED_KICKS in run._traits:
+    if Trait.SHARED_KICKS in run.traits:
         group.attrs["shares_kicks"] = True
     group.attrs["n_atoms"] = run.n_atoms or 0
-    if masses := run._masses and run._masses():
+    if masses := run.masses and run.masses():
         group.attrs["masses"] = masses.as_json()
     group.attrs["driven_by"] = run.reference_name
     group.attrs["notes"] = list(run.notes)
     group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
     group.attrs["potentials"] = list(run.potentials)
     group.attrs.update(encode_biases(run.biases))
-    if run._window is not None:
-        group.attrs["window"] = run._window
+    if run.window is not None:
+        group.attrs["window"] = run.window
     group.attrs["departures"] = json.dumps([asdict(departure) for departure in run.departures])
     group.attrs["models"] = json.dumps(run.table.models)
     group.attrs["driving_column"] = run.roles.driving
     group.attrs["volume_column"] = run.roles.volume
     group.attrs["temperature_column"] = run.roles.temperature
     for name in _LISTED_ROLES.split():
-        group.attrs[name.lstrip("_")] = list(getattr(run.roles, name))
+        group.attrs[name] = list(getattr(run.roles, name))
     write_dataset(group, "step", run.steps, "")
     write_dataset(group, "member_energies", run.energies_eV, "eV")
     write_dataset(group, "driving_energy", reference_energies(run.energies_eV, run.reference), "eV")
@@ -297,7 +296,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
     def texts(key: str) -> tuple[str, ...]:
         return tuple(map(str, attributes.get(key, ())))
 
-    roles: Any = {key: texts(key.lstrip("_")) for key in _LISTED_ROLES.split()}
+    roles: Any = {key: texts(key) for key in _LISTED_ROLES.split()}
     traits = {trait for trait in Trait if trait in texts("traits")}
     if attributes.get("shares_kicks"):
         traits.add(Trait.SHARED_KICKS)
@@ -339,20 +338,20 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
         damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
-        _stages=Stages.from_json(attributes.get("stages", "{}")),
-        _dump_steps=DumpSteps.from_json(attributes.get("dump_steps", "{}")),
-        _momenta=None if momenta is None else Momenta(*map(float, momenta)),
-        _traits=frozenset(traits),
-        _sampling=Sampling.from_json(attributes.get("sampling", "{}")),
-        _swapping=texts("swapping"),
-        _swaps=_read_swaps(group["swaps"]) if "swaps" in group else None,
-        _moving_part=float(attributes.get("moving_part", 1.0)),
-        _n_held=float(attributes.get("n_held", 0.0)),
+        stages=Stages.from_json(attributes.get("stages", "{}")),
+        dump_steps=DumpSteps.from_json(attributes.get("dump_steps", "{}")),
+        momenta=None if momenta is None else Momenta(*map(float, momenta)),
+        traits=frozenset(traits),
+        sampling=Sampling.from_json(attributes.get("sampling", "{}")),
+        swapping=texts("swapping"),
+        swaps=_read_swaps(group["swaps"]) if "swaps" in group else None,
+        moving_part=float(attributes.get("moving_part", 1.0)),
+        n_held=float(attributes.get("n_held", 0.0)),
         doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),
         biases=decode_biases(attributes, path),
-        _window=int(attributes["window"]) if "window" in attributes else None,
+        window=int(attributes["window"]) if "window" in attributes else None,
         trajectories=trajectories,
-        _masses=partial(Masses.from_json, str(attributes.get("masses", "{}"))),
+        masses=partial(Masses.from_json, str(attributes.get("masses", "{}"))),
         first_step=int(attributes["first_step"]) if "first_step" in attributes else None,
         departures=tuple(Departure(**x) for x in json.loads(attributes.get("departures", "[]"))),
     )

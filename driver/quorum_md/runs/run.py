@@ -76,13 +76,11 @@ class Observable(PlainText):
     note: str  # remarks for the user, one a line
     axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
     fault: str = ""  # the reason why its average is invalid however long the run is, or ""
-    _divisor: int = 1  # number of atoms or molecules by which `values` were divided
-    _doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
-    _details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
-    _sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
-    _on_lattice: Callable[..., Reweighted] | None = (
-        None  # gives that the members of a lattice model
-    )
+    divisor: int = 1  # number of atoms or molecules by which `values` were divided
+    doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
+    details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
+    sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
+    on_lattice: Callable[..., Reweighted] | None = None  # gives that the members of a lattice model
     _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
@@ -114,12 +112,12 @@ class ColumnRoles(Restorable):
     where_pressure: str = "give --input (of i-PI), or average energy and volume"
     pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
     accumulated: tuple[str, ...] = ()  # running averages and other functions of earlier frames
-    _displacements: tuple[str, ...] = ()  # mean square displacements in Å²
-    _accepted_swaps: tuple[str, ...] = ()  # running counts
-    _point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
-    _wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
-    _inherited: tuple[str, ...] = ()  # columns that have their roles from what they are made of
-    _block_averages: tuple[str, ...] = ()  # means over several steps up to that of their row
+    displacements: tuple[str, ...] = ()  # mean square displacements in Å²
+    accepted_swaps: tuple[str, ...] = ()  # running counts
+    point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
+    wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
+    inherited: tuple[str, ...] = ()  # columns that have their roles from what they are made of
+    block_averages: tuple[str, ...] = ()  # means over several steps up to that of their row
 
 
 @dataclass(frozen=True)
@@ -156,40 +154,40 @@ class Run(PlainText):
     # step at which the run began, before frames were discarded; its trajectory may begin earlier
     first_step: int | None = None
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
-    _starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
+    starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
     _has_one_temperature: bool = True  # this and the next are arguments of 0.2.0, for two traits
     _shares_kicks: bool = False
-    _traits: frozenset[Trait] = frozenset()
+    traits: frozenset[Trait] = frozenset()
     # held degrees of freedom, for each of which its temperature has ½kT added to the kinetic
     # energy, as that of i-PI does; NaN if their number is not known
-    _n_held: float = 0.0
-    _swap_trials: float = np.inf  # in each step, if the input states them
-    _relaxation: Relaxation | None = None  # of all its rows
+    n_held: float = 0.0
+    swap_trials: float = np.inf  # in each step, if the input states them
+    relaxation: Relaxation | None = None  # of all its rows
     # finds the masses of its atoms, which takes further files and is seldom needed
-    _masses: Callable[[], Masses] | None = field(default=None, compare=False)
+    masses: Callable[[], Masses] | None = field(default=None, compare=False)
     _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
-    _stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
-    _swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
-    _swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
-    _moving_part: float = 1.0  # of the degrees of freedom that its column of temperature counts
+    stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
+    swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
+    swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
+    moving_part: float = 1.0  # of the degrees of freedom that its column of temperature counts
     # finds the units, elements and group of a dump in its log, if that has set up the system
-    _dump_facts: Callable[[str], DumpFacts] | None = field(default=None, compare=False)
-    _dump_steps: DumpSteps = field(default_factory=DumpSteps)
-    _momenta: Momenta | None = None  # None if nothing shows whether its atoms are free
-    _sampling: Sampling = Sampling()
-    _removed_biases: tuple[Bias, ...] = ()  # biases that were taken off, wholly or in part
-    _bias_columns: tuple[str, ...] = ()  # columns with the energies of these
-    _energy_problem: str = ""  # why only the differences of `energies_eV` are right, or ""
-    _window: int | None = None  # its number among states that differ in biases alone
-    _member: int | None = None  # the member of another run's committee that is said to drive it
-    _own_runs: tuple[int, ...] = ()  # members whose averages are taken from other runs
+    dump_facts: Callable[[str], DumpFacts] | None = field(default=None, compare=False)
+    dump_steps: DumpSteps = field(default_factory=DumpSteps)
+    momenta: Momenta | None = None  # None if nothing shows whether its atoms are free
+    sampling: Sampling = Sampling()
+    removed_biases: tuple[Bias, ...] = ()  # biases that were taken off, wholly or in part
+    bias_columns: tuple[str, ...] = ()  # columns with the energies of these
+    energy_problem: str = ""  # why only the differences of `energies_eV` are right, or ""
+    window: int | None = None  # its number among states that differ in biases alone
+    member: int | None = None  # the member of another run's committee that is said to drive it
+    own_runs: tuple[int, ...] = ()  # members whose averages are taken from other runs
 
     def __post_init__(self, _sentences: Sentences = ()) -> None:
         super().__post_init__(_sentences)
         if not self._has_one_temperature:
-            object.__setattr__(self, "_traits", self._traits | {Trait.MODE_TEMPERATURES})
+            object.__setattr__(self, "traits", self.traits | {Trait.MODE_TEMPERATURES})
         if self._shares_kicks:
-            object.__setattr__(self, "_traits", self._traits | {Trait.SHARED_KICKS})
+            object.__setattr__(self, "traits", self.traits | {Trait.SHARED_KICKS})
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -204,11 +202,11 @@ class Run(PlainText):
             return self.weights
         return replace(ensemble.known_weights(np.ones(len(self.steps))), exchanges=exchanges)
 
-    def _require_energy(self, purpose: str) -> None:
+    def require_energy(self, purpose: str) -> None:
         """Raise `QuorumError` if the run has not printed its potential energy."""
-        if self._energy_problem:
-            raise QuorumError(f"{self.table.path}: for {purpose}, {self._energy_problem}")
-        if Trait.NO_ENERGY in self._traits:
+        if self.energy_problem:
+            raise QuorumError(f"{self.table.path}: for {purpose}, {self.energy_problem}")
+        if Trait.NO_ENERGY in self.traits:
             keyword = "pe" if self.roles.driving == "PotEng" else self.roles.driving
             raise QuorumError(
                 f"{self.table.path}: has no potential energy, which {purpose} needs; "
@@ -216,18 +214,18 @@ class Run(PlainText):
             )
 
     @property
-    def _fingerprints(self) -> Array:
+    def fingerprints(self) -> Array:
         """(n, m) numbers that tell its frames from those of other runs."""
-        if Trait.NO_ENERGY in self._traits:
+        if Trait.NO_ENERGY in self.traits:
             return np.nan_to_num(np.column_stack([x.values for x in self.table.columns]))
         return self.energies_eV
 
     def _get_whole_energies_eV(self, purpose: str) -> Array:
         """Return `energies_eV`; raises `QuorumError` if the Boltzmann factor has a further term."""
-        self._require_energy(purpose)
+        self.require_energy(purpose)
         for bias in (x for x in self.biases if not x.in_energies):
             take_off = f"take it off with --bias {bias.column}, or " if bias.column else ""
-            has_swaps = Trait.SWAPS in self._traits and not bias.column
+            has_swaps = Trait.SWAPS in self.traits and not bias.column
             raise QuorumError(
                 f"{self.table.path}: {bias.name} acted, but {purpose} needs its energy; "
                 f"{take_off}run without it"
@@ -236,7 +234,7 @@ class Run(PlainText):
         return self.energies_eV
 
     @property
-    def _replicas(self) -> Integers:
+    def replicas(self) -> Integers:
         """(n,) the replica in each frame; 0 if the run does not say it."""
         column = self.table.get(REPLICA)
         is_known = column and column.values.ndim == 1 and np.all(np.abs(column.values) < 2**31)
@@ -248,7 +246,7 @@ class Run(PlainText):
         return most_common_stride(self.steps)
 
     @property
-    def _pressure_GPa(self) -> float | None:
+    def pressure_GPa(self) -> float | None:
         """The pressure, without the rounding errors of its conversion."""
         return None if self.pressure_bar is None else float(f"{self.pressure_bar * BAR_GPA:.12g}")
 
@@ -285,20 +283,20 @@ class Run(PlainText):
         self, observable: Observable, *, method: str = "auto", order: int = 1
     ) -> Reweighted:
         """Average an observable; see `averages.reweight`."""
-        if fluctuation := self._fluctuation(observable.name):
-            fluctuation = fluctuation.over(observable._divisor)
-            result = fluctuation.average(self, self._committee_run(), method, order)
+        if fluctuation := self.fluctuation(observable.name):
+            fluctuation = fluctuation.over(observable.divisor)
+            result = fluctuation.average(self, self.committee_run(), method, order)
         else:
             result = self._averaged(reweight, observable, method, order)
         return self._finished(self._without_samples(result, observable), observable)
 
-    def _fluctuation(self, name: str) -> Fluctuation | None:
+    def fluctuation(self, name: str) -> Fluctuation | None:
         """The observable of this name that follows from fluctuations, unless a column has it."""
         return None if self.table.has(name) else fluctuation_named(name)
 
-    def _committee_run(self) -> ensemble.CommitteeRun:
+    def committee_run(self) -> ensemble.CommitteeRun:
         run = ensemble.ensemble(self.energies_eV, self.kT_eV, self.reference, self.frame_weights)
-        return replace(run, _own_runs=self._own_runs)
+        return replace(run, own_runs=self.own_runs)
 
     def function(
         self,
@@ -309,7 +307,7 @@ class Run(PlainText):
         order: int = 1,
     ) -> tuple[Observable, Reweighted]:
         """Compute a function of an average; see `averages.function_of_average`."""
-        if self._fluctuation(observable.name):
+        if self.fluctuation(observable.name):
             raise QuorumError(
                 f"--function: cannot be applied to {observable.name}; use `quorum combine`"
             )
@@ -334,7 +332,7 @@ class Run(PlainText):
         )
         return overruled(result, reason)
 
-    def _origin(self, name: str, unit: str) -> Origin:
+    def origin(self, name: str, unit: str) -> Origin:
         """The origin of a result from these frames."""
         return Origin(name, unit, self.table.models, self.potentials, self.digests)
 
@@ -342,50 +340,50 @@ class Run(PlainText):
         """Give an average its origin, and add what is wrong with the whole run to its verdict."""
         unit = symbol(observable.unit, paired=observable.committee == "paired")
         axes = tuple(vars(axis) for axis in observable.axes)
-        origin = replace(self._origin(observable.name, unit), parts=observable.names, axes=axes)
+        origin = replace(self.origin(observable.name, unit), parts=observable.names, axes=axes)
         result = replace(result, origin=origin)
         if self.n_atoms and result.n_members > 1:
-            committee = self._committee_run()
+            committee = self.committee_run()
             result = add_distances(result, committee, self.n_atoms, self.potentials)
             result = judge_softening(self, committee, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
             return overruled(result, *full_sentences(observable, [observable.fault]))
-        name, relaxation = observable.name, self._relaxation
-        own = (x for x in observable._doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
-        doubts = [*self._doubts_on(name), *own]
+        name, relaxation = observable.name, self.relaxation
+        own = (x for x in observable.doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
+        doubts = [*self.doubts_on(name), *own]
         if not (relaxation and relaxation.is_solid):
-            doubts += filter(None, [conduction(name, result, self._traits)])
+            doubts += filter(None, [conduction(name, result, self.traits)])
         if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
             return overruled(result, faults[0])
         if relaxation and not is_one_of(name, self.roles.accumulated):
-            is_of_cell = Trait.SWAPS in self._traits and self._is_of_bulk(observable, energy=False)
+            is_of_cell = Trait.SWAPS in self.traits and self.is_of_bulk(observable, energy=False)
             result = relaxation.judged(result, is_of_cell)
         return doubted(result, *doubts)
 
-    def _doubts_on(self, name: str) -> list[str]:
+    def doubts_on(self, name: str) -> list[str]:
         """The reasons against an observable that follow from the set-up of the run."""
-        has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles._point_dipoles
+        has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles.point_dipoles
         # a column is of all atoms, whatever the trajectory has
-        traits = self._traits - {Trait.SOME_ATOMS} if self.table.has(name) else self._traits
+        traits = self.traits - {Trait.SOME_ATOMS} if self.table.has(name) else self.traits
         doubts = [
             *full_sentences(self, self.doubts),
             *broken_conditions(name, traits, dipoles, has_members),
         ]
         is_weighted = has_members or self.weights is not None
-        if is_weighted and is_one_of(name, self.roles._block_averages):
+        if is_weighted and is_one_of(name, self.roles.block_averages):
             fact = f"{name} is a mean over several steps, but the weights are those of the last one"
             advice = "print the quantity of each step, and average that"
             doubts.append(Reason(Kind.NO_REWEIGHTING, fact, advice))
         return doubts
 
-    def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
+    def is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
         """True for a function of the cell and, with `energy`, of the total energy."""
         name, values, roles = observable.name, observable.values, self.roles
         if name.partition(":")[0] in _OF_CELL or is_one_of(name, (roles.volume, *_EDGES)):
             return not observable.committee
-        if self._fluctuation(name) or observable._doubts:
+        if self.fluctuation(name) or observable.doubts:
             return False
         if observable.committee:  # a column gets members if it holds the potential energy
             column = self.table.get(name)
@@ -404,7 +402,7 @@ class Run(PlainText):
     def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values
         members = self.energies_eV.shape[1:] if observable.committee == "paired" else ()
-        is_of_all = self._is_of_bulk(observable) or observable.name.partition(":")[0] in _OF_PAIRS
+        is_of_all = self.is_of_bulk(observable) or observable.name.partition(":")[0] in _OF_PAIRS
         try:
             # `reweight` checks the values too, but does not know the name of their column
             ensemble.finite(name, values, len(self.steps), *members, "…")
@@ -420,8 +418,8 @@ class Run(PlainText):
                 order=order,
                 committee=observable.committee,
                 n_atoms=self.n_atoms if is_of_all else None,
-                _own_runs=self._own_runs,
-                _liquid_volumes=self._get_liquid_volumes(),
+                own_runs=self.own_runs,
+                liquid_volumes=self._get_liquid_volumes(),
             )
         except QuorumError as error:
             raise QuorumError(f"{self.table.path}: {error}") from error
@@ -429,7 +427,7 @@ class Run(PlainText):
     def _get_liquid_volumes(self) -> Array | None:
         """Return the volumes (n,) if the run shows a liquid, and has them in every frame."""
         volume = self.table.get(self.roles.volume)
-        is_liquid = self._relaxation and self._relaxation.is_liquid
+        is_liquid = self.relaxation and self.relaxation.is_liquid
         return volume.values if is_liquid and volume and np.isfinite(volume.values).all() else None
 
     def names(self) -> list[str]:
@@ -437,11 +435,11 @@ class Run(PlainText):
         roles = self.roles
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = roles.momenta + roles.forces + roles.with_driving + roles.with_members
-        others = tuple(name for name in others if name not in roles._inherited)  # the user's own
+        others = tuple(name for name in others if name not in roles.inherited)  # the user's own
         others += counters + roles.no_observable + roles.accumulated
         others += roles.momenta if self.carried else ()
-        others += tuple(name for name in roles._displacements if name.startswith(_FOR_VERDICT))
-        if Trait.MODE_TEMPERATURES in self._traits:  # only one kinetic energy is right then
+        others += tuple(name for name in roles.displacements if name.startswith(_FOR_VERDICT))
+        if Trait.MODE_TEMPERATURES in self.traits:  # only one kinetic energy is right then
             others = (*(x for x in others if x != "kinetic_cv"), "kinetic_td", "spring")
         names = []
         for column in self.table.columns:
@@ -453,13 +451,13 @@ class Run(PlainText):
             if features or not np.isfinite(column.values).all():
                 continue  # averaged only if it is asked for
             driving = column.name == roles.driving
-            if column.name in self._bias_columns or (driving and self._energy_problem):
+            if column.name in self.bias_columns or (driving and self.energy_problem):
                 continue
             if driving or not is_one_of(column.name, others):
                 names += [
                     part.name
                     for part in _components(column)
-                    if fluctuates(part) and (driving or not self._share(part))
+                    if fluctuates(part) and (driving or not self.share(part))
                 ]
         return list(dict.fromkeys(names))
 
@@ -482,7 +480,7 @@ class Run(PlainText):
         """The components of a vector column that fluctuate, or the name itself."""
         # a program may write a vector as columns name[1], name[2]
         components = [c.name for c in self.table.columns if c.name.startswith(f"{name}[")]
-        if self._fluctuation(name) or (components and not self.table.has(name)):
+        if self.fluctuation(name) or (components and not self.table.has(name)):
             return components or [name]
         column = self._column(name)
         parts = _components(column)
@@ -495,18 +493,18 @@ class Run(PlainText):
 
         The potential energy is replaced by that of each member, also if it is part of the column.
         """
-        if fluctuation := self._fluctuation(name):
+        if fluctuation := self.fluctuation(name):
             note = f"{name}: {fluctuation.meaning}"
             if name == HEAT_CAPACITY:
-                note += f"; {describe_momenta(self._momenta)}"
+                note += f"; {describe_momenta(self.momenta)}"
             about = "paired", note, fluctuation.axes
             details: tuple[str, ...] = (note,) if name in MODULI else ()
-            return Observable(name, fluctuation.unit, self.energies_eV, *about, _details=details)
+            return Observable(name, fluctuation.unit, self.energies_eV, *about, details=details)
         column = self._column(name)
         check_finite(self.table.path, self.steps, column.values, f"a value of {name}")
-        if self._energy_problem and not is_one_of(column.name, self.roles.with_members):
-            if column.name == self.roles.driving or self._share(column):
-                self._require_energy(name)
+        if self.energy_problem and not is_one_of(column.name, self.roles.with_members):
+            if column.name == self.roles.driving or self.share(column):
+                self.require_energy(name)
         if self.carried and is_one_of(column.name, self.roles.momenta):
             raise QuorumError(
                 f"{self.table.path}: {name} depends on momenta, which cannot be reweighted to "
@@ -529,9 +527,9 @@ class Run(PlainText):
             scale, several = factor / own_eV, self.energies_eV.shape[1] > 1
             note = f"{column.name}: the average of each member's own energy" if several else ""
             energies = self.energies_eV if scale == 1 else self.energies_eV * scale
-            return Observable(column.name, unit, energies, "paired", note, _details=(note,))
+            return Observable(column.name, unit, energies, "paired", note, details=(note,))
         values, label = column.values, column.name
-        share, roles, notes = self._share(column), self.roles, []
+        share, roles, notes = self.share(column), self.roles, []
         if share:
             written_eV = ensemble.reference_energies(self.energies_eV, self.reference)
             if not is_one_of(column.name, roles.with_members):
@@ -545,7 +543,7 @@ class Run(PlainText):
                 "error lacks what the members differ by in these"
             )
             advice = "run every member alone in this state, and add each such run with --pool"
-            if self._committee_run()._is_linear:
+            if self.committee_run().is_linear:
                 advice = "run single members (`quorum import --member`)"
             doubts.append(Reason(Kind.NO_REWEIGHTING, f"it {fact}", advice))
             notes.append(f"{label} {fact}")
@@ -557,13 +555,13 @@ class Run(PlainText):
         observable = Observable(label, unit, values * factor, "paired" if share else None, "")
         if self.energies_eV.shape[1] == 1:
             return observable
-        details = tuple(notes) if share or doubts or self._is_of_bulk(observable) else ()
-        return replace(observable, note="\n".join(notes), _doubts=(*doubts,), _details=details)
+        details = tuple(notes) if share or doubts or self.is_of_bulk(observable) else ()
+        return replace(observable, note="\n".join(notes), doubts=(*doubts,), details=details)
 
     def is_of_driving(self, column: Column, share: float | None = None) -> bool:
         """True if a column depends on the driving potential's forces or on parts of its energy.
         Another potential would give other values in the same frames."""
-        share = self._share(column) if share is None else share
+        share = self.share(column) if share is None else share
         holds = is_one_of(column.name, self.roles.with_driving + self.roles.with_members)
         has_forces = is_one_of(column.name, self.roles.forces)
         return (has_forces and (holds or not share)) or (holds and not share)
@@ -581,13 +579,13 @@ class Run(PlainText):
         known = not ambiguous or is_one_of(column.name, self.roles.energies)
         return energy_unit_eV(column.unit) if known else None
 
-    def _share(self, column: Column) -> float:
+    def share(self, column: Column) -> float:
         """Derivative of a column with respect to the potential energy, in its unit per eV.
 
         For columns of unknown meaning it is fitted: a copy of the energy, an energy per atom, or a
         sum with the kinetic energy or PV is a linear function of energy, temperature and volume.
         """
-        if Trait.NO_ENERGY in self._traits:
+        if Trait.NO_ENERGY in self.traits:
             return 0.0
         unit_eV, roles = self.unit_eV(column), self.roles
         holds = is_one_of(column.name, roles.with_driving + roles.with_members)

@@ -47,7 +47,7 @@ class _Crystal(Run, Protocol):
     @property
     def potentials(self) -> tuple[str, ...]: ...
     @property
-    def _relaxation(self) -> Relaxation | None: ...
+    def relaxation(self) -> Relaxation | None: ...
 
 
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
@@ -55,11 +55,11 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
     members = find_soft_members(run, committee, result)
     earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
-    far = [k for k in far if k not in committee._own_runs]
+    far = [k for k in far if k not in committee.own_runs]
     members = [k for k in members if k not in far]
     if not members:
         return result
-    is_crystal = bool(run._relaxation and run._relaxation.is_solid)
+    is_crystal = bool(run.relaxation and run.relaxation.is_solid)
     subject, spared = "if this is a crystal, it", "liquid"
     if _read_changing_volumes_A3(run, slice(None)) is None:
         subject, spared = "if this is a hot crystal, it", "liquid or a cold crystal"
@@ -78,7 +78,7 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
 
 def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> list[int]:
     """Return the reweighted members whose gain of entropy exceeds the margin of the crystal."""
-    if committee._is_linear or not _may_soften(run, result):
+    if committee.is_linear or not _may_soften(run, result):
         return []
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
@@ -91,13 +91,13 @@ def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted
     h = committee.reduced(rows)[:, :-1]
     gains_kB = _estimate_gains_kB(h, enthalpies_eV / run.kT_eV, volumes_A3, run.n_atoms or 0)
     unstable = np.flatnonzero(gains_kB > _estimate_margin_kB(run, volumes_A3)).tolist()
-    return [k for k in unstable if k not in committee._own_runs]
+    return [k for k in unstable if k not in committee.own_runs]
 
 
 def _may_soften(run: _Crystal, result: Reweighted) -> bool:
     """True if members are expanded in a large box that may be solid, and melting would matter."""
     n_atoms = run.n_atoms or 0
-    is_liquid = bool(run._relaxation and run._relaxation.is_liquid)
+    is_liquid = bool(run.relaxation and run.relaxation.is_liquid)
     if is_liquid or n_atoms < FEWEST_ATOMS or result.n_members < 2 or is_exact(result):
         return False
     variance = np.mean(np.square(result.sampling_error)) * result.independent_frames
@@ -147,7 +147,7 @@ def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
 
 def _list_amplitudes2(run: _Crystal) -> list[float]:
     """Return `Motion.amplitude2` of the elements that vibrate, as far as the run shows it."""
-    motions = run._relaxation.motions if run._relaxation else ()
+    motions = run.relaxation.motions if run.relaxation else ()
     return [x.amplitude2 for x in motions if x.state == "vibrates" and x.amplitude2]
 
 

@@ -56,10 +56,10 @@ class Stages(Restorable):
     def select_frames(self, trajectory: Trajectory) -> Trajectory:
         """A trajectory without the frames of other stages; raises `QuorumError` if these cannot be
         told from the averaged ones."""
-        if not self.stages or trajectory._places is not None:
+        if not self.stages or trajectory.places is not None:
             return trajectory
         places = self._find_places(trajectory.path, is_shared=False)
-        return trajectory._with_places(places) if places else trajectory
+        return trajectory.with_places(places) if places else trajectory
 
     def check_shared(self, path: str) -> None:
         """Raise `QuorumError` if a file that is given for several runs is not named in the log, and
@@ -201,7 +201,7 @@ class DumpSteps(Restorable):
         """
         names = [name for name in find_names(file.path, self.by_file) if "*" not in name]
         first = min((span.start for name in names for span in self.by_file[name]), default=0)
-        if first <= averaged[:2].max() or file._places is not None:
+        if first <= averaged[:2].max() or file.places is not None:
             return file
         steps = list_steps(file.path)
         n_earlier = max((k + 1 for k, step in enumerate(steps) if step < first), default=0)
@@ -209,4 +209,4 @@ class DumpSteps(Restorable):
             return file
         if any(averaged[0] < step < first for step in steps):
             warn(f"left out: the frames of {file.path} before step {first}, where this run's begin")
-        return file._with_places([range(n_earlier, len(steps))])
+        return file.with_places([range(n_earlier, len(steps))])

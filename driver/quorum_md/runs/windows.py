@@ -33,7 +33,7 @@ _ONE_BY_ONE = "average the states one by one (--each potential)"
 
 def are_windows(runs: Sequence[Run]) -> bool:
     """Return whether some runs are several windows of one exchange."""
-    has_numbers = all(run._window is not None for run in runs)
+    has_numbers = all(run.window is not None for run in runs)
     return len(runs) > 1 and has_numbers and len({run.exchange for run in runs}) == 1
 
 
@@ -61,7 +61,7 @@ def describe_obstacle(run: Run, first: Run) -> str:
             "in [output] columns"
         )
     if differing := [bias.column for bias in run.biases if bias not in first.biases]:
-        columns = ",".join([*(bias.column for bias in run._removed_biases), *differing])
+        columns = ",".join([*(bias.column for bias in run.removed_biases), *differing])
         return f"{difference}; pool the windows by --bias {columns}, or {_ONE_BY_ONE}"
     if run.bias_eV is not None and np.isnan(run.table.column(ENERGY_IN_WINDOWS).values).any():
         return f"some frames lack their energy in other windows; run longer, or {_ONE_BY_ONE}"
@@ -91,7 +91,7 @@ def weigh_windows(
         fact = "the windows do not cover the distribution without the bias, so rare frames decide"
         advice = "run with windows beyond and between these"
         reasons.append(Reason(Kind.FEW_WEIGHTED_FRAMES, fact, advice))
-    return replace(weights, _is_bounded=tail < _NO_TAIL), reasons
+    return replace(weights, is_bounded=tail < _NO_TAIL), reasons
 
 
 def _measure_tail(weights: Array) -> float:
@@ -104,7 +104,7 @@ def _gather_gains_eV(runs: Sequence[Run]) -> Array:
     """Return the energy (S, n) that the frames of all runs would gain in each of these runs."""
     every_eV = np.concatenate([run.table.column(ENERGY_IN_WINDOWS).values for run in runs])
     highest_eV = _FORBIDDEN_KT * max(run.kT_eV for run in runs)
-    return np.asarray(np.minimum(every_eV[:, [run._window or 0 for run in runs]].T, highest_eV))
+    return np.asarray(np.minimum(every_eV[:, [run.window or 0 for run in runs]].T, highest_eV))
 
 
 def _check_overlaps(runs: Sequence[Run], reduced: Sequence[Array]) -> Iterator[Reason]:
@@ -120,6 +120,6 @@ def _check_overlaps(runs: Sequence[Run], reduced: Sequence[Array]) -> Iterator[R
             difference = reduced[a] - reduced[b]
             if overlap_of(difference[frames[a]], difference[frames[b]]) >= LEAST_LINK:
                 groups[groups == groups[b]] = groups[a]
-    if apart := [run._window for run, x in zip(runs, groups, strict=True) if x != groups[0]]:
-        fact = f"no chain of overlapping windows joins state {runs[0]._window} and state {apart[0]}"
+    if apart := [run.window for run, x in zip(runs, groups, strict=True) if x != groups[0]]:
+        fact = f"no chain of overlapping windows joins state {runs[0].window} and state {apart[0]}"
         yield Reason(Kind.DISTANT_STATES, fact, "run with windows in between, or a softer bias")

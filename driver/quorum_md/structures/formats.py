@@ -70,11 +70,11 @@ class FrameHeader:
     bead: int | None = None
     pairs: dict[str, str] = field(default_factory=dict)  # keys and values of extended XYZ
     lost_cell: str = ""  # program that wrote this frame without its cell
-    _lacks_unit: bool = False  # neither the frame nor its format says the unit of the positions
+    lacks_unit: bool = False  # neither the frame nor its format says the unit of the positions
     _is_dump: bool = False  # the frame has LAMMPS's own format
 
     @property
-    def _is_of_lammps(self) -> bool:
+    def is_of_lammps(self) -> bool:
         """True for a dump in any style, whose numbers are in the units of its run."""
         return self._is_dump or self.lost_cell == "LAMMPS" or "Timestep" in self.pairs
 
@@ -205,9 +205,7 @@ class XyzFormat:
             return FrameHeader(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
         if not (pairs := pairs_of(comment)) and "=" not in comment:
             length_A = BOHR_A if self._units == "atomic" else 1.0
-            return FrameHeader(
-                n_atoms, None, no_cell, aperiodic, _PLAIN, length_A, _lacks_unit=True
-            )
+            return FrameHeader(n_atoms, None, no_cell, aperiodic, _PLAIN, length_A, lacks_unit=True)
         known = {key.lower(): value for key, value in pairs.items()}
         for key, pattern in _HIDDEN.items():
             if key not in known and (match := pattern.search(comment)):
@@ -244,7 +242,7 @@ class XyzFormat:
         columns = _CENTROID if "x_centroid" in dict(quantities) else _IPI
         step, bead, pbc = found(STEP, comment), found(_BEAD, comment), (any(cell),) * 3
         return FrameHeader(
-            n_atoms, step, cell, pbc, columns, length_A, bead=bead, _lacks_unit=lacks_unit
+            n_atoms, step, cell, pbc, columns, length_A, bead=bead, lacks_unit=lacks_unit
         )
 
 

@@ -106,11 +106,11 @@ def join(pieces: Sequence[Frames]) -> Frames:
     return replace(pieces[0], **parts, per_atom=per_atom)
 
 
-def frames_of(images: Sequence[Any], steps: Integers, _order: Sequence[str] = ()) -> Frames:
+def frames_of(images: Sequence[Any], steps: Integers, order: Sequence[str] = ()) -> Frames:
     """Make `Frames` from structures of ASE with the same number of atoms."""
     first = images[0]
     elements = tuple(dict.fromkeys(name for atoms in images for name in atoms.symbols))
-    elements = tuple(dict.fromkeys(_order)) if {*elements} <= {*_order} else elements
+    elements = tuple(dict.fromkeys(order)) if {*elements} <= {*order} else elements
     code = {name: k for k, name in enumerate(elements)}
     species = [[code[name] for name in atoms.symbols] for atoms in images]
     numbers = "masses", "initial_charges"

@@ -84,7 +84,7 @@ class Residuals:
     ):
         # total energies may be a million times their differences
         values = values - free @ np.linalg.lstsq(free, values, rcond=1e-8)[0]
-        self._values, self._free, self._changes = values, free, changes
+        self.values, self._free, self._changes = values, free, changes
         cells = np.unique(cells, return_inverse=True)[1]
         own_zeros = (
             cells[:, None] == np.flatnonzero(np.bincount(cells) >= _FEWEST_FOR_OWN_ZERO)
@@ -115,7 +115,7 @@ class Residuals:
 
     def correction(self) -> Array:
         """(P,) factors of the `changes` that explain the values best, whatever the cells' zeros."""
-        return self._solved(self._apart)[1] @ self._values
+        return self._solved(self._apart)[1] @ self.values
 
     def offsets(
         self, parts: Sequence[Mask], least: float, doubts: Sequence[float]
@@ -133,7 +133,7 @@ class Residuals:
             # a part that alone has an element has no offset apart from that element's energy
             is_told = information > 1e-7 * (self.noise**-2 @ columns)
             errors = np.where(is_told, information, 1e-30) ** -0.5
-            values = np.where(is_told, self._values @ weighted * errors**2, 0.0)
+            values = np.where(is_told, self.values @ weighted * errors**2, 0.0)
             noise = np.sqrt(self.noise**2 @ columns / np.maximum(columns.sum(axis=0), 1))
             is_large = abs(values) > np.maximum(least, _ABOVE_NOISE * noise)
             scores = abs(values) / errors * is_large

@@ -60,7 +60,7 @@ def read_without_options(path: PathLike, index: str = ":", **stated: Any) -> lis
 def read_as_written(path: PathLike, index: str) -> list[Atoms]:
     """Like `read_without_options`, for a caller that knows what a missing cell means."""
     trajectory = Trajectory(path)
-    trajectory._asks_for_cell = False
+    trajectory.asks_for_cell = False
     with worded(IN_THE_FILE):
         return _structures(trajectory, index)
 
@@ -92,7 +92,7 @@ def iter_frames(
     elements: Sequence[str] | None = None,
     units: str | None = None,
     cell: Sequence[float] | None = None,
-    _masses: Masses | None = None,
+    masses: Masses | None = None,
 ) -> Iterator[Atoms]:
     """Read the structures of a file one by one, with their step in ``info`` if it is known.
 
@@ -112,7 +112,7 @@ def iter_frames(
             or `elements` or `units` contradicts it.
     """
     trajectory = Trajectory(path, elements=elements, units=units, cell=cell)
-    trajectory = trajectory._with_masses(_masses or Masses())
+    trajectory = trajectory.with_masses(masses or Masses())
     for frame in _frames(trajectory):
         yield _atoms_of(trajectory, frame)
     for note in trajectory.notes:
@@ -123,7 +123,7 @@ def _frames(trajectory: Trajectory) -> Iterator[RawFrame | Atoms]:
     """All frames. Those that this package reads are not parsed yet, as callers may skip some."""
     trajectory.needs_steps, n_frames = False, 0
     if not (kind := frame_format(trajectory.path)):
-        yield from trajectory._images()
+        yield from trajectory.images()
         return
     for frame in trajectory.scan(grows=kind == "dump"):
         n_frames += 1
@@ -153,12 +153,12 @@ def _atoms_of(trajectory: Trajectory, frame: RawFrame | Atoms) -> Atoms:
     results |= {name: info.pop(name) for name in [*info] if name in whole}
     if np.size(results.get("stress", ())) == 9:
         results["stress"] = np.ravel(results["stress"])[VOIGT]
-    if units := header._is_of_lammps and LAMMPS_UNITS.get(trajectory.units or ""):
+    if units := header.is_of_lammps and LAMMPS_UNITS.get(trajectory.units or ""):
         for known, name in ((info, "Potential_energy"), (results, "forces")):
             known |= {name: known[name] * units.energy_eV} if name in known else {}
     for name, values in arrays.items():
         atoms.set_array(name, values)
     if results:  # last: ASE drops results when initial moments or charges change
         atoms.calc = SinglePointCalculator(atoms, **results)
-    trajectory._stated.check_header(header, atoms)
+    trajectory.stated.check_header(header, atoms)
     return atoms

@@ -64,7 +64,7 @@ class Stated:
             return not all(x.cell.any() for x in read_with_ase(path, self.elements, self.units))
         for frame in scan(path, lambda _: None, grows=False):
             if option == "units":
-                return frame.header._lacks_unit or frame.header._is_of_lammps
+                return frame.header.lacks_unit or frame.header.is_of_lammps
             if option == "elements":
                 return frame.rows.split(None, 1)[0].isdecimal()
             if not any(frame.header.cell):
@@ -122,7 +122,7 @@ class Stated:
 
     def check_header(self, header: FrameHeader, atoms: Atoms | None = None) -> None:
         """Refuse units that are not those of a frame of xyz, or of the results of its `atoms`."""
-        is_used = header._is_of_lammps and self.units in LAMMPS_UNITS
+        is_used = header.is_of_lammps and self.units in LAMMPS_UNITS
         self._check_units(header.length_A, None if is_used else atoms)
 
     def _check_units(self, length_A: float, atoms: Atoms | None) -> None:

@@ -85,7 +85,7 @@ class Trajectory:
         every: int | None = None,
         cell: Sequence[float] | None = None,
         chunk_bytes: int = CHUNK_BYTES,
-        _together: Sequence[PathLike] = (),
+        together: Sequence[PathLike] = (),
     ) -> None:
         self.path = str(path)
         self.notes: list[str] = []
@@ -93,18 +93,18 @@ class Trajectory:
         self.units, self.every, self.cell = units, every, cell
         self.needs_steps = True
         self._chunk_bytes = chunk_bytes
-        self._first: Frames | None = None
-        self._stated = Stated(self.path, self.elements, units, cell, _together)
+        self.first_frames: Frames | None = None
+        self.stated = Stated(self.path, self.elements, units, cell, together)
         self._masses = Masses()  # of its run
-        self._asks_for_cell = True  # False if the caller knows what a missing cell means
-        self._places: Sequence[range] | None = None  # of the frames that are read; None for all
-        self._steps: frozenset[int] | None = None  # of the frames that are read; None for all
-        self._first_step = 0  # of a file without steps
-        self._parts: Sequence[Trajectory] = ()  # its files in order, if it has several
+        self.asks_for_cell = True  # False if the caller knows what a missing cell means
+        self.places: Sequence[range] | None = None  # of the frames that are read; None for all
+        self.steps: frozenset[int] | None = None  # of the frames that are read; None for all
+        self.first_step = 0  # of a file without steps
+        self.parts: Sequence[Trajectory] = ()  # its files in order, if it has several
         self._has_run = False
         self._facts_of_run: DumpFacts | None = None
 
-    def _with_run(self, facts: DumpFacts | None) -> Trajectory:
+    def with_run(self, facts: DumpFacts | None) -> Trajectory:
         """This trajectory with the facts of its run's log, which replace those of its folder.
 
         A record or the log of a restart has none. Then only files that name this dump count.
@@ -112,7 +112,7 @@ class Trajectory:
         other = copy(self)
         other._has_run = True
         other._facts_of_run = facts
-        other._first = None
+        other.first_frames = None
         return other
 
     def _find_facts(self) -> tuple[DumpFacts, Masses]:
@@ -120,33 +120,33 @@ class Trajectory:
             return self._facts_of_run, Masses()
         return search_folder(self.path, may_guess=not self._has_run)
 
-    def _with_places(self, places: Sequence[range]) -> Trajectory:
+    def with_places(self, places: Sequence[range]) -> Trajectory:
         """This trajectory with only the frames at some places in its file, in rising order."""
         other = copy(self)
-        other._places = places
-        other._first = None
+        other.places = places
+        other.first_frames = None
         return other
 
-    def _with_steps(self, steps: Integers) -> Trajectory:
+    def with_steps(self, steps: Integers) -> Trajectory:
         """This trajectory with only the frames at some steps."""
         other = copy(self)
-        other._steps = frozenset(steps.tolist())
-        other._first = None
+        other.steps = frozenset(steps.tolist())
+        other.first_frames = None
         return other
 
-    def _with_masses(self, masses: Masses) -> Trajectory:
+    def with_masses(self, masses: Masses) -> Trajectory:
         """This trajectory with the masses of its run, which count unless it has its own."""
         if not masses:
             return self
         other = copy(self)
-        other._masses, other._first = masses, None
+        other._masses, other.first_frames = masses, None
         return other
 
     def first(self) -> Frames:
         """Frames at the start of the file, from about a megabyte of text."""
-        if self._first is None:
-            self._first = next(self.chunks(min(self._chunk_bytes, _FIRST_BYTES)))
-        return self._first
+        if self.first_frames is None:
+            self.first_frames = next(self.chunks(min(self._chunk_bytes, _FIRST_BYTES)))
+        return self.first_frames
 
     def read(self) -> Frames:
         """Read all frames in the order of their steps, without those that a restart replaced."""
@@ -162,8 +162,8 @@ class Trajectory:
         if not frame_format(self.path):
             yield self._foreign()
             return
-        reader = FrameReader(self, self._first.elements if self._first else ())
-        n_all = sum(os.path.getsize(x.path) for x in self._parts or [self])
+        reader = FrameReader(self, self.first_frames.elements if self.first_frames else ())
+        n_all = sum(os.path.getsize(x.path) for x in self.parts or [self])
         total = None if self.path.endswith((".gz", ".xz", ".bz2")) else n_all
         raw, n_bytes = list[RawFrame](), 0
         try:
@@ -186,7 +186,7 @@ class Trajectory:
     def scan(self, grows: bool = True) -> Iterator[RawFrame]:
         """Find the frames without parsing their atoms, see `scan.scan`."""
         units = self.units or (lambda: self.facts_beside().units)
-        if not self._parts:
+        if not self.parts:
             return self._select(scan(self.path, self.note, units, grows))
         return self._scan_parts(units, grows)
 
@@ -196,14 +196,14 @@ class Trajectory:
             for frame in part._select(scan(part.path, part.note, units, grows)):
                 yield _FrameOfPart(frame, part.path)
 
-        if self._parts[0]._steps is None:
-            return chain.from_iterable(map(scan_part, self._parts))
+        if self.parts[0].steps is None:
+            return chain.from_iterable(map(scan_part, self.parts))
         # the files of replicas take turns
-        return heapq.merge(*map(scan_part, self._parts), key=lambda frame: frame.header.step or 0)
+        return heapq.merge(*map(scan_part, self.parts), key=lambda frame: frame.header.step or 0)
 
     def _select(self, frames: Iterator[RawFrame]) -> Iterator[RawFrame]:
-        places = self._places
-        if (steps := self._steps) is not None:
+        places = self.places
+        if (steps := self.steps) is not None:
             return (frame for frame in frames if frame.header.step in steps)
         if places is None:
             return frames
@@ -225,12 +225,12 @@ class Trajectory:
             self.note(f"{' and '.join(known)} are from {facts.source}")
         return facts
 
-    def _images(self) -> list[Atoms]:
+    def images(self) -> list[Atoms]:
         """Read all structures with ASE, and apply the options."""
         images = read_with_ase(self.path, self.elements, self.units)
         if not images:
             raise QuorumError(f"{self.path}: no structures in it")
-        self._stated.apply(images)
+        self.stated.apply(images)
         # outputs of DFT without a cell were computed in vacuum
         has_no_cell = any(not x.cell.any() and x.calc is None and has_result(x) for x in images)
         if has_no_cell and not os.path.isdir(self.path):  # a folder of DeePMD-kit says `nopbc`
@@ -238,12 +238,12 @@ class Trajectory:
         return images
 
     def _note_vacuum(self) -> None:
-        if self.cell is None and self._asks_for_cell:
+        if self.cell is None and self.asks_for_cell:
             self.note(f"{VACUUM}; {Remedy.CELL}")
 
     def _foreign(self) -> Frames:
         """Read all frames with ASE."""
-        images = self._images()
+        images = self.images()
         if len({len(atoms) for atoms in images}) != 1:
             raise QuorumError(f"{self.path}: expected frames with the same number of atoms")
         steps = [atoms.info.get("step") for atoms in images]
@@ -302,7 +302,7 @@ class FrameReader:
         needed = {*columns.position, *columns.image, *_OF_ATOMS, "species", "Z", *_OF_LAMMPS}
         every = whole and "pos" in columns.position  # other columns of dumps are ignored
         names = [name for name, *_ in columns.fields if every or name in needed]
-        table = self._by_identity(self._table(raw, names))
+        table = self._by_identity(self.table(raw, names))
 
         def vectors(names: Sequence[str]) -> Array:
             parts = [table.pop(name).reshape(*shape, -1) for name in names]
@@ -322,7 +322,7 @@ class FrameReader:
             positions += vectors(columns.image) @ cells
         pbc = self._periodic(cells, headers[0], positions[0])
         if not whole:  # else its caller knows the results too
-            self.trajectory._stated.check_header(headers[0])
+            self.trajectory.stated.check_header(headers[0])
         species, types = self._species(table, headers[0])
         per_atom = {name: table.pop(name) for name in _OF_ATOMS if name in table}
         frames = Frames(
@@ -344,7 +344,7 @@ class FrameReader:
         )
         self.n_frames += len(headers)
         masses = self.trajectory._masses
-        if headers[0]._is_of_lammps:
+        if headers[0].is_of_lammps:
             facts, beside = self.trajectory._find_facts()
             named = {*facts.elements, *beside.of_elements}
             if not facts.elements or named >= {*self.elements}:  # else it is of another material
@@ -357,23 +357,21 @@ class FrameReader:
     def _periodic(self, cells: Array, header: FrameHeader, positions_A: Array) -> Any:
         """(3,) periodic directions. Cells (F, 3, 3) that the file lacks are filled in."""
         trajectory = self.trajectory
-        if header._lacks_unit and header.length_A != 1 and trajectory.units is None:
+        if header.lacks_unit and header.length_A != 1 and trajectory.units is None:
             trajectory.note(
                 "states no unit, and is read in bohr as by i-PI; if it is in Å, write "
                 "positions{angstrom} cell{angstrom} into its comments"
             )
         if cells.any():
-            return trajectory._stated.periodic(cells, np.array(header.pbc))
-        cells += lost_cell(
-            header, positions_A, trajectory.cell if trajectory._asks_for_cell else ()
-        )
+            return trajectory.stated.periodic(cells, np.array(header.pbc))
+        cells += lost_cell(header, positions_A, trajectory.cell if trajectory.asks_for_cell else ())
         if not self.n_frames:
-            trajectory._stated.check_room(positions_A)
+            trajectory.stated.check_room(positions_A)
         if any(header.pbc) or "pbc" not in map(str.lower, header.pairs):
             trajectory._note_vacuum()
         return np.full(3, cells.any())
 
-    def _table(self, raw: list[RawFrame], names: list[str]) -> dict[str, Any]:
+    def table(self, raw: list[RawFrame], names: list[str]) -> dict[str, Any]:
         """Parse some columns of the atoms, as arrays (F, N) or (F, N, width) by their names."""
         fields, first, used, dtype = raw[0].header.columns.fields, 0, list[int](), list[Any]()
         for name, kind, width in fields:
@@ -391,7 +389,7 @@ class FrameReader:
         except ValueError as error:
             if len(raw) > 1:
                 for frame in raw:
-                    self._table([frame], names)
+                    self.table([frame], names)
             raise QuorumError(
                 f"{self._locate(raw[0])}: the frame there cannot be read "
                 f"({str(error).partition(';')[0]}); {REPAIR}"
@@ -427,7 +425,7 @@ class FrameReader:
         if not self.elements:
             by_number = sorted(known.values(), key=lambda x: (atomic_numbers.get(x, 999), x))
             self.elements = tuple(
-                dict.fromkeys(self.trajectory._stated.order(by_number) or by_number)
+                dict.fromkeys(self.trajectory.stated.order(by_number) or by_number)
             )
         if new := {*known.values()} - {*self.elements}:
             raise Unusable(
@@ -491,7 +489,7 @@ class FrameReader:
         if not self.trajectory.needs_steps:
             return np.zeros(len(steps), dtype=np.int64)
         if every is not None and steps[0] is None:
-            return self.trajectory._first_step + every * (self.n_frames + np.arange(len(steps)))
+            return self.trajectory.first_step + every * (self.n_frames + np.arange(len(steps)))
         if every is not None or None in steps:
             raise Unusable(
                 "expected either step=NUMBER in every comment, or the steps between its frames "
@@ -529,7 +527,7 @@ def join_files(files: Sequence[Trajectory]) -> list[Trajectory]:
     joined = []
     for _, by_step in sorted(beads.items()):
         whole = copy(by_step[min(by_step)])
-        whole._parts = [by_step[step] for step in sorted(by_step)]
-        whole._first = None
+        whole.parts = [by_step[step] for step in sorted(by_step)]
+        whole.first_frames = None
         joined.append(whole)
     return joined

@@ -59,7 +59,7 @@ def log_largest(s: float) -> float:
 
 def count_work(energies: LocalEnergies, change: Change) -> float:
     """Work of the evaluation of a change, in energies of single atoms."""
-    return CALL_WORK + len(energies._touched(change) if energies.local else energies.numbers)
+    return CALL_WORK + len(energies.touched(change) if energies.local else energies.numbers)
 
 
 class Trial(NamedTuple):
@@ -578,10 +578,10 @@ class SwapMonteCarlo:
     def member_energies_eV(self) -> Array:
         """(K,) energies of the members in the current state."""
         members_eV = self.potential.members_eV(self.energies.totals_eV)
-        if not self.potential._has_remainders:
+        if not self.potential.has_remainders:
             return members_eV
         return np.asarray(
-            members_eV + self.potential._remainders([self.atoms], False).energies_eV[0]
+            members_eV + self.potential.remainders([self.atoms], False).energies_eV[0]
         )
 
     @property

@@ -34,7 +34,7 @@ def heated(potential: Potential, atoms: Atoms, kT_eV: float) -> list[Atoms]:
     atoms, frames, scales = scaled(atoms, 1.0), list[Atoms](), cycle(_SCALES)
     atoms.set_masses(np.full(len(atoms), _MASS_DA))
     distance_A = min(float(np.median(nearest_A(atoms)[0])), 6.0)
-    alarm = alarm_of(potential.name, potential._data_range, "warn")
+    alarm = alarm_of(potential.name, potential.data_range, "warn")
     assert alarm is not None
 
     def is_known(frame: Atoms) -> bool:

@@ -127,5 +127,5 @@ class LastLayer:
             extra=notes,
         )
         with quiet_metatomic():
-            own = self.file.dtype, self.file._charges_e
+            own = self.file.dtype, self.file.charges_e
             save(export_with_charges(potential, types, metadata, *own), out)

@@ -64,7 +64,7 @@ class Ensemble(NamedTuple):
 def ensemble_of(layer: LastLayer, sample: Sample, with_pressures: bool = False) -> Ensemble:
     """Evaluate the frames of a sample; `with_pressures` if all lengths of its box are free."""
     structures = sample.frames.structures
-    beads = [atoms for row in range(len(structures)) for atoms in sample._ring(row)]
+    beads = [atoms for row in range(len(structures)) for atoms in sample.ring(row)]
     table = layer.energies_eV(beads).reshape(len(structures), sample.n_beads, -1).mean(axis=1)
     pressures = None
     if with_pressures:

@@ -154,8 +154,8 @@ def judged(study: Study) -> Verification:
         len(difference.rows),
         difference.force_error,
         notes,
-        _differences={sample.name: difference},
-        _with_first=lambda n: _results(study, n),
+        differences={sample.name: difference},
+        with_first=lambda n: _results(study, n),
     )
     return judge_by_other_states(verification, study.ladders)
 
@@ -287,9 +287,9 @@ def one_state(
     files = files_by_run(trajectories)
     runs = _read_states(runs, at_K)
     for run in runs:
-        run._require_energy("a verification or a tuning")
+        run.require_energy("a verification or a tuning")
         where = run.table.path
-        if run.n_beads > 1 and {Trait.MODE_TEMPERATURES, Trait.COLD_INNER_MODES} & run._traits:
+        if run.n_beads > 1 and {Trait.MODE_TEMPERATURES, Trait.COLD_INNER_MODES} & run.traits:
             text = (
                 "its thermostat gives modes other temperatures, which cannot be verified or tuned"
             )
@@ -346,7 +346,7 @@ def compute_model_averages(
         if name != FREE_ENERGY and difflib.get_close_matches(name.lower(), [FREE_ENERGY], 1, 0.85):
             if not run.table.has(name):
                 raise QuorumError(f'--observable: got {name}; did you mean "{FREE_ENERGY}"?')
-        if run._fluctuation(name):
+        if run.fluctuation(name):
             raise QuorumError(
                 Problem(
                     "fluctuations cannot be verified or tuned",
@@ -355,7 +355,7 @@ def compute_model_averages(
                     subject=name,
                 )
             )
-    if run._relaxation and run._relaxation.lacks_counts:  # the trajectories show the swaps
+    if run.relaxation and run.relaxation.lacks_counts:  # the trajectories show the swaps
         runs = along.runs if (along := along_trajectories(runs, (), files)) else runs
     if plain := [name for name in names if name != FREE_ENERGY]:
         positions = _first_of_positions(run, plain)
@@ -377,7 +377,7 @@ def no_free_energy(run: Run) -> Result:
     """The model's free energy relative to itself, which is 0, with the verdict on its run."""
     alone = _alone(run)
     energy = alone.average(Observable("energy", "", alone.energies_eV[:, 0], None, ""))
-    origin = run._origin(FREE_ENERGY, "eV")
+    origin = run.origin(FREE_ENERGY, "eV")
     others = {"verdict": energy.verdict, "reasons": full_reasons(energy), "origin": origin}
     return from_members(0.0, 0.0, np.empty(0), np.nan, **others)
 
@@ -418,7 +418,7 @@ def average_under_driving(part: Run, observable: Observable) -> tuple[Result, Ar
                 Problem("is predicted by a committee", "DFT does not correct that", subject=name)
             )
         unit_eV = part.unit_eV(column)
-        share = 1 / unit_eV if unit_eV and name == part.roles.driving else part._share(column)
+        share = 1 / unit_eV if unit_eV and name == part.roles.driving else part.share(column)
         values = values[:, 0] + share * (alone.energies_eV - part.energies_eV)[:, 0]
     return alone.average(replace(observable, values=values, committee=None)), values, share
 

@@ -63,36 +63,36 @@ class BeadSample(Sample):
         n_usable = sum(self.row_of(key) not in self.failed.values() for key in self._singles)
         return n_usable - 2 * len(self.points)
 
-    def _keys(self, row: int) -> list[int]:
+    def keys(self, row: int) -> list[int]:
         """The beads of a frame for DFT. They stay the same if the run grows."""
         generator = np.random.default_rng([self.frames.runs[row], self.frames.steps[row]])
         drawn = generator.choice(self.n_beads, 2, replace=False)
         return [int(bead) * len(self.energies_eV) + row for bead in drawn]
 
-    def _structure(self, key: int) -> Atoms:
+    def structure(self, key: int) -> Atoms:
         return self.beads[key]
 
-    def _ring(self, row: int) -> list[Atoms]:
+    def ring(self, row: int) -> list[Atoms]:
         return self.beads[row :: len(self.energies_eV)]
 
     def single(self, key: int) -> Point | None:
         return self._singles[key][0] if key in self._singles else None
 
     def find(self, results: Sequence[Atoms]) -> list[tuple[int, Atoms] | None]:
-        keys = [key for row in range(len(self.energies_eV)) for key in self._keys(row)]
+        keys = [key for row in range(len(self.energies_eV)) for key in self.keys(row)]
         found = replace(self.frames, structures=[self.beads[key] for key in keys]).find(results)
         return [place and (keys[place[0]], place[1]) for place in found]
 
-    def _take(self, key: int, result: Atoms) -> None:
+    def take(self, key: int, result: Atoms) -> None:
         assert self.model is not None
         row, own = self.row_of(key), self.model.result_in(key)
         forces = result.calc.results.get("forces", np.nan) - own.forces_eV_A
-        features = np.append(self._features.values(result), own.energy_eV)
-        point = self._point(key, result, own.energy_eV, own)
+        features = np.append(self.features.values(result), own.energy_eV)
+        point = self.point(key, result, own.energy_eV, own)
         self._singles[key] = point, features, self._virials_eV(key, forces)
-        if not all(x in self._singles for x in self._keys(row)):
+        if not all(x in self._singles for x in self.keys(row)):
             return
-        points, both, kinetic_eV = zip(*(self._singles[x] for x in self._keys(row)), strict=True)
+        points, both, kinetic_eV = zip(*(self._singles[x] for x in self.keys(row)), strict=True)
         energies_eV, virials_eV = np.array([x[1:3] for x in points]).T
         halves = (energies_eV[0] - energies_eV[1]) / 2, (both[0] - both[1]) / 2
         two = TwoBeads(self.n_beads, np.mean(both, axis=0), *halves, np.mean(kinetic_eV, axis=0))
@@ -105,7 +105,7 @@ class BeadSample(Sample):
     def _virials_eV(self, key: int, forces: Array) -> Array:
         """(N,) −(r − centroid) · F / 2 of each atom of a bead."""
         own = self.beads[key]
-        gaps_A = own.positions - [atoms.positions for atoms in self._ring(self.row_of(key))]
+        gaps_A = own.positions - [atoms.positions for atoms in self.ring(self.row_of(key))]
         cell_A = own.cell.complete().array
         gaps_A -= (gaps_A @ np.linalg.inv(cell_A)).round() * own.pbc @ cell_A
         return np.asarray(-0.5 * (gaps_A.mean(axis=0) * forces).sum(axis=1))

@@ -63,7 +63,7 @@ class Boundary:
         elements, which are others in DFT, cancel exactly.
         """
         point = self.of_model
-        response = point._balance if isinstance(point, Transition) else point._responses[0]
+        response = point.balance if isinstance(point, Transition) else point.responses[0]
         weights: dict[Place, float] = defaultdict(float)
         for phase, stencil in response.parts:
             n_atoms = cells.count_mixing_sites(phase.name)
@@ -118,7 +118,7 @@ def _get_node(point: TriplePoint) -> _Node:
 
 def _place_on_line(points: Sequence[Transition], cells: SmallCells) -> Iterator[Boundary]:
     """Yield the points of a line. Its ends and middle get cells; a triple point lends its own."""
-    along = 1 - points[0]._axis
+    along = 1 - points[0].axis
     states = [(point.temperature_K, point.pressure_GPa) for point in points]
     places = np.array(states)[:, along]
     reach = _REACH * np.ptp(cells.diagram.domain.ranges[along])

@@ -198,7 +198,7 @@ def driving_model(
             f"from the energies in {run.table.path}; give the potential that drove this run{beads}"
         )
     member, path = (best - 1 if best else None), _file_of(named or source)
-    can_be_tuned = path is not None and potential._data_range is not None and member is None
+    can_be_tuned = path is not None and potential.data_range is not None and member is None
     zero_eV = float(np.mean(candidates_eV[:, best] - energies_eV[rows]))
     return Model(
         lambda row: _result(potential, structures[row], member, zero_eV),

@@ -208,7 +208,7 @@ def _judge(phases: _Phases) -> Verification:
     (before,) = plain.results.values()
     is_free = abs(phases.samples[0].pressure_GPa) < _ZERO_GPA
     if not (
-        is_free and (plain._distance > _WORTH_SCALING or Kind.FAR_FROM_DFT in before.reason_kinds)
+        is_free and (plain.distance > _WORTH_SCALING or Kind.FAR_FROM_DFT in before.reason_kinds)
     ):
         return plain
     divided = _find_scale(phases)

@@ -74,4 +74,4 @@ def judge_by_other_states(verification: Verification, ladders: Sequence[Ladder])
         "improve the model there, or verify that state again if its DFT was at fault",
     )
     results = {name: doubted(result, doubt) for name, result in verification.results.items()}
-    return replace(verification, results=results, _is_far_elsewhere=True)
+    return replace(verification, results=results, is_far_elsewhere=True)

@@ -39,18 +39,18 @@ def figure(verification: Verification) -> Figure:
     A single number is drawn against the number of single points, several along their axis, and
     the lines of a phase diagram in their plane.
     """
-    on_lines = {name for line in verification._lines for name in line}
+    on_lines = {name for line in verification.lines for name in line}
     others = [pair for pair in verification.results.items() if pair[0] not in on_lines]
-    draw_plane = _draw_lines if on_lines else _draw_binary if verification._binaries else None
-    results = dict(others[: 0 if verification._binaries else _MOST_PANELS])
+    draw_plane = _draw_lines if on_lines else _draw_binary if verification.binaries else None
+    results = dict(others[: 0 if verification.binaries else _MOST_PANELS])
     drawn, panels = new_panels(len(results) + (2 if draw_plane else 1))
     if draw_plane:
         draw_plane(panels[-2], verification)
     method = plain(verification.method)
     n = verification.n_single_points
     counts = np.unique(np.linspace(min(n, _FIRST_POINTS), n, 8).round().astype(int))
-    assert verification._with_first is not None
-    earlier = [verification._with_first(int(count)) for count in counts[:-1] if results]
+    assert verification.with_first is not None
+    earlier = [verification.with_first(int(count)) for count in counts[:-1] if results]
     for ax, (name, result) in zip(panels, results.items(), strict=False):
         if np.ndim(result.mean):
             _draw_parts(ax, result, method)
@@ -81,7 +81,7 @@ def _draw_course(ax: Axes, counts: np.ndarray, results: list[Verified], method: 
 
 
 def _draw_lines(ax: Axes, verification: Verification) -> None:
-    for number, names in enumerate(verification._lines):
+    for number, names in enumerate(verification.lines):
         results: list[Any] = [verification.results[name] for name in names]
         model = np.array([(x.of_model.pressure_GPa, x.of_model.temperature_K) for x in results])
         axis = np.array([0, 1] if results[0].unit == "K" else [1, 0])
@@ -97,7 +97,7 @@ def _draw_lines(ax: Axes, verification: Verification) -> None:
 
 
 def _draw_binary(ax: Axes, verification: Verification) -> None:
-    for diagram, color in zip(verification._binaries, (DARK, BLUE), strict=True):
+    for diagram, color in zip(verification.binaries, (DARK, BLUE), strict=True):
         assert diagram.binary is not None
         draw_boundaries(ax, diagram.binary.hulls, color)
         draw_invariants(ax, diagram.transitions_in_range, color)
@@ -138,11 +138,11 @@ def _draw_parts(ax: Axes, result: Verified, method: str) -> None:
 
 def _look_of(name: str, verification: Verification) -> dict[str, Any]:
     """The markers of a sample. A phase has the colour that it has in the figure of its diagram."""
-    names, dots = [*verification._differences], {"marker": "o", "ls": "none"}
-    if verification._lines:  # which take the colours
+    names, dots = [*verification.differences], {"marker": "o", "ls": "none"}
+    if verification.lines:  # which take the colours
         return dots | {"color": GREY}
-    if name in verification._phases:
-        number, phase = verification._phases[name]
+    if name in verification.phases:
+        number, phase = verification.phases[name]
         return dots | {"marker": "x", "color": series_color(number), "label": plain(phase)}
     label = name if len(names) > 1 else None
     return dots | {"color": series_color(names.index(name) + 1), "label": label}
@@ -150,7 +150,7 @@ def _look_of(name: str, verification: Verification) -> dict[str, Any]:
 
 def draw_fit(ax: Axes, verification: Verification) -> None:
     """The fit of the difference in frames that it has not seen; without a fit, the difference."""
-    differences = verification._differences
+    differences = verification.differences
     has_fit = any(difference.fit_eV.any() for difference in differences.values())
     for name, difference in differences.items():
         measured_eV = difference.energies_eV - difference.rest_eV.mean()

@@ -55,7 +55,7 @@ class Verified(PlainResult):
     shift: Any
     k_point_error: float = math.nan
     compositions: tuple[Verified, ...] = ()
-    _cell_error: float = field(default=0.0, repr=False)  # the part of `run_error` from small cells
+    cell_error: float = field(default=0.0, repr=False)  # the part of `run_error` from small cells
 
     def numbers(self) -> dict[str, Any]:
         """The keys of every result in JSON, and these."""
@@ -209,36 +209,36 @@ class Verification(Restorable):
     n_needed: float = 0.0
     tie_lines: Sequence[TieLine] = ()
     # for the figure: the difference of each sample, and the results from the first n points
-    _differences: dict[str, Difference] = field(default_factory=dict, repr=False)
-    _with_first: Callable[[int], dict[str, Verified]] | None = field(default=None, repr=False)
-    _lines: Sequence[Sequence[str]] = field(default=(), repr=False)  # the results on each P–T line
-    _binaries: Sequence[Equilibria] = field(default=(), repr=False)  # T–x, of model and DFT
+    differences: dict[str, Difference] = field(default_factory=dict, repr=False)
+    with_first: Callable[[int], dict[str, Verified]] | None = field(default=None, repr=False)
+    lines: Sequence[Sequence[str]] = field(default=(), repr=False)  # the results on each P–T line
+    binaries: Sequence[Equilibria] = field(default=(), repr=False)  # T–x, of model and DFT
     # the phase of each sample of a diagram: its place in the diagram's figure, and its name
-    _phases: Mapping[str, tuple[int, str]] = field(default_factory=dict, repr=False)
+    phases: Mapping[str, tuple[int, str]] = field(default_factory=dict, repr=False)
     # the settings of DFT in each small cell, for JSON
-    _cells: Sequence[dict[str, Any]] = field(default=(), repr=False)
+    cells: Sequence[dict[str, Any]] = field(default=(), repr=False)
     diagram: Diagram | None = field(default=None, repr=False)
     method: str = "DFT"
-    _is_far_elsewhere: bool = field(default=False, repr=False)  # at another state of its run
+    is_far_elsewhere: bool = field(default=False, repr=False)  # at another state of its run
 
     def report(self) -> dict[str, Any]:
         """The content of `quorum verify --json`, which has the form of `quorum reweight`."""
         names = "temperature_K", "n_single_points", "force_error", "notes", "is_met", "method"
         inputs = {name: getattr(self, name) for name in names}
         observables = [result.numbers() for result in self.results.values()]
-        lines = {"tie_lines": [x.numbers() for x in self.tie_lines]} if self._binaries else {}
-        cells = {"cells": self._cells} if self._cells else {}
+        lines = {"tie_lines": [x.numbers() for x in self.tie_lines]} if self.binaries else {}
+        cells = {"cells": self.cells} if self.cells else {}
         return dict(as_json({"inputs": inputs, "observables": observables, **lines, **cells}))
 
     def __str__(self) -> str:
         return "; ".join(f"{name} = {result}" for name, result in self.results.items())
 
     @property
-    def _distance(self) -> float:
+    def distance(self) -> float:
         """The largest distance of the model from the reference, among all samples."""
-        return max([self.force_error, *(x.distance for x in self._differences.values())])
+        return max([self.force_error, *(x.distance for x in self.differences.values())])
 
-    def _with_aim(self, error: float | None) -> Verification:
+    def with_aim(self, error: float | None) -> Verification:
         """Compare the results with an error that was asked for."""
         if error is None:
             return self
@@ -249,7 +249,7 @@ class Verification(Restorable):
         needed = float(max([USUAL_POINTS, *(_needed(x, n, error) for x in results)]))
         if math.isinf(needed) and n < USUAL_POINTS:  # so few also make the error of the run vague
             needed = USUAL_POINTS
-        if self._is_far_elsewhere or self._distance > MOST_DISTANCE or needed <= n:
+        if self.is_far_elsewhere or self.distance > MOST_DISTANCE or needed <= n:
             needed, why = math.inf, "the verdict is not ok, and more single points do not fix that"
         elif is_small:
             why = f"the error is small enough, but it takes {needed:.0f} single points to know it"
@@ -260,9 +260,9 @@ class Verification(Restorable):
         notes = [*self.notes, f"± {error:g}: not reached; {why}"]
         return replace(self, is_met=False, n_needed=needed, notes=notes)
 
-    def _with_advice(self, samples: Sequence[Sample], labels: str) -> Verification:
+    def with_advice(self, samples: Sequence[Sample], labels: str) -> Verification:
         """Add the command that improves a model which is too far from DFT."""
-        if not self._distance > MOST_DISTANCE:
+        if not self.distance > MOST_DISTANCE:
             return self
         model = samples[0].model
         how = "let `quorum\u00a0learn` fit a model to your DFT, or fine-tune yours on these results"
@@ -289,9 +289,9 @@ def verification_of(
         min(len(difference.rows) for difference in differences.values()),
         max(difference.force_error for difference in differences.values()),
         [*dict.fromkeys(notes), *write_notes(samples)],
-        _differences=differences,
-        _with_first=results,
-        _cells=describe_cells(samples),
+        differences=differences,
+        with_first=results,
+        cells=describe_cells(samples),
     )
 
 

@@ -87,14 +87,14 @@ class Sample:
         """The row of the frame that a single point is of."""
         return key % len(self.energies_eV)
 
-    def _keys(self, row: int) -> list[int]:
+    def keys(self, row: int) -> list[int]:
         """The single points of a frame."""
         return [row]
 
-    def _structure(self, key: int) -> Atoms:
+    def structure(self, key: int) -> Atoms:
         return self.frames.structures[key]
 
-    def _ring(self, row: int) -> list[Atoms]:
+    def ring(self, row: int) -> list[Atoms]:
         """All beads of a frame."""
         return [self.frames.structures[row]]
 
@@ -119,7 +119,7 @@ class Sample:
         rows = order.tolist()
         if not (self.model and self.model.fitted_to):
             return list(rows)
-        return [row for row in rows if not any(map(self._is_fitted_to, self._ring(row)))]
+        return [row for row in rows if not any(map(self._is_fitted_to, self.ring(row)))]
 
     def wanted(self, n: int) -> list[tuple[int, Atoms]]:
         """The keys and structures that are still to be computed for n frames."""
@@ -129,11 +129,11 @@ class Sample:
                 "not fitted to; take fewer, or run longer"
             )
         rows = [row for row in self.choice if row not in self.points]
-        keys = (key for row in rows[: max(0, n - len(self.points))] for key in self._keys(row))
+        keys = (key for row in rows[: max(0, n - len(self.points))] for key in self.keys(row))
         return [(key, self._for_dft(key)) for key in keys if self.single(key) is None]
 
     def _for_dft(self, key: int) -> Atoms:
-        atoms = self._structure(key)
+        atoms = self.structure(key)
         state = {name: x for name, x in atoms.info.items() if name != "step"}  # charge and spin
         state.setdefault(ELECTRONIC_TEMPERATURE, round(self.temperature_K, 1))
         return bare(atoms, config_type=CONFIG_TYPE, step=atoms.info["step"], **state)
@@ -154,7 +154,7 @@ class Sample:
             self.finer_results[key] = result
         else:
             self.results[key] = result
-            self._take(key, result)
+            self.take(key, result)
             vars(self).pop("absurd", None)
 
     @cached_property
@@ -195,12 +195,12 @@ class Sample:
             self.choice.remove(row)
             self.failed[name] = row
 
-    def _take(self, key: int, result: Atoms) -> None:
+    def take(self, key: int, result: Atoms) -> None:
         own = self.model.result_in(key) if self.model else None
         # the zero of a model file may be another than that of the run
-        self.points[key] = self._point(key, result, float(self.energies_eV[key]), own)
+        self.points[key] = self.point(key, result, float(self.energies_eV[key]), own)
 
-    def _point(self, key: int, result: Atoms, model_eV: float, own: ModelResult | None) -> Point:
+    def point(self, key: int, result: Atoms, model_eV: float, own: ModelResult | None) -> Point:
         """A result less the model, which has this energy and perhaps forces."""
         row = self.row_of(key)
         results = result.calc.results
@@ -211,7 +211,7 @@ class Sample:
         if "stress" in results and np.any(results["stress"]):
             virial_eV = -np.trace(result.get_stress(voigt=False)) * result.get_volume()
         if "forces" in results:
-            design, virials_eV = self._features.gradients(result)
+            design, virials_eV = self.features.gradients(result)
             design = np.column_stack([design, own.forces_eV_A.ravel()])
             missed = results["forces"] - own.forces_eV_A
             self._misses[key] = Miss(
@@ -244,25 +244,25 @@ class Sample:
         return {}
 
     @cached_property
-    def _features(self) -> Features:
+    def features(self) -> Features:
         return Features(self.frames.structures[0])
 
     @cached_property
     def feature_table(self) -> Array:
         """(M, P) features of all frames, as means over beads. The last is the model's energy."""
-        return self._tabulate(self._features)
+        return self._tabulate(self.features)
 
     @cached_property
     def supercell_features(self) -> Array:
         """(frames, P) the same features in the `supercell`, for the atoms of one cell."""
         assert self.supercell is not None
-        return self.supercell._tabulate(self._features) * self.n_atoms / self.supercell.n_atoms
+        return self.supercell._tabulate(self.features) * self.n_atoms / self.supercell.n_atoms
 
     def _tabulate(self, features: Features) -> Array:
         rows = []
         with progress(len(self.energies_eV), self.name, "frames") as bar:
             for row in range(len(self.energies_eV)):
-                rows.append(np.mean([features.values(x) for x in self._ring(row)], axis=0))
+                rows.append(np.mean([features.values(x) for x in self.ring(row)], axis=0))
                 bar.update()
         return np.column_stack([rows, self.energies_eV])
 

@@ -280,7 +280,7 @@ def verified(
     """
     dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
     if not (isinstance(dft, Dft) or callable(dft) or hasattr(dft, "get_potential_energy")):
-        verification = _judged(samples, judge, take(samples, dft))._with_aim(error)
+        verification = _judged(samples, judge, take(samples, dft)).with_aim(error)
         has_failures = any(sample.failed for sample in samples)
         if n > verification.n_single_points and (n > USUAL_POINTS or has_failures):
             warn(f"-n: --dft has fewer than {n} results; add -o to write the missing frames")
@@ -354,7 +354,7 @@ def _computed(
     """Compute n single points of each sample, and more as long as these can meet `error`."""
     while True:
         fill(n)
-        verification = _judged(samples, judge, labels)._with_aim(error)
+        verification = _judged(samples, judge, labels).with_aim(error)
         limit = min(most, 2 * n, *(len(sample.choice) for sample in samples))
         if not n < verification.n_needed < math.inf or n >= limit:
             return verification
@@ -373,4 +373,4 @@ def _judged(
                 f"--dft: has {len(sample.points)} {word} for {sample.name}, expected "
                 f"{FEWEST_POINTS} or more, better 20; let -o write more frames"
             )
-    return replace(judge(), method=samples[0].method)._with_advice(samples, labels)
+    return replace(judge(), method=samples[0].method).with_advice(samples, labels)

@@ -59,15 +59,15 @@ def compare_result(
         of_model=of_model,
         shift=corrected.mean - of_model.mean,
         k_point_error=math.sqrt(k_point_variance),
-        _cell_error=math.sqrt(*response.sum_variances(SMALL_CELLS)),
+        cell_error=math.sqrt(*response.sum_variances(SMALL_CELLS)),
     )
 
 
 def compare_transition(of_model: Transition, corrected: Transition) -> Verified:
     """Return a corrected transition, with the compositions of an invariant point."""
-    responses = corrected._composition_responses
+    responses = corrected.composition_responses
     compositions = map(compare_result, of_model.compositions, corrected.compositions, responses)
-    result = compare_result(of_model, corrected, corrected._balance)
+    result = compare_result(of_model, corrected, corrected.balance)
     return replace(result, compositions=tuple(compositions))
 
 
@@ -80,7 +80,7 @@ def compare_tie_lines(corrected: Equilibria, kelvin: float) -> list[TieLine]:
             replace(end, mean=math.nan, sampling_error=math.nan, verdict="invalid")
             for end in line.fractions
         ]
-        first, second = map(compare_result, ends, line.fractions, line._responses)
+        first, second = map(compare_result, ends, line.fractions, line.responses)
         lines.append(replace(line, fractions=(first, second)))
     return lines
 
@@ -317,9 +317,7 @@ class DiagramStudy:
             tie_lines = [
                 line for kelvin in kelvins for line in compare_tie_lines(corrected, kelvin)
             ]
-            verification = replace(
-                verification, tie_lines=tie_lines, _binaries=(diagram, corrected)
-            )
+            verification = replace(verification, tie_lines=tie_lines, binaries=(diagram, corrected))
             notes += other_points(diagram.transitions, corrected.transitions_in_range)
         notes += verification.notes
         return replace(
@@ -327,8 +325,8 @@ class DiagramStudy:
             notes=notes,
             method=self.method,
             diagram=Diagram(corrected, Remarks(tuple(notes), source=diagram.run_file)),
-            _lines=[*lines.values()],
-            _phases={
+            lines=[*lines.values()],
+            phases={
                 x.name: (diagram.phases.index(x.phase), x.phase) for x in self.samples.values()
             },
         )
@@ -363,7 +361,7 @@ def _compare_point(
         triple = corrected.follow_triple_point(point)
         before = point.temperature, point.pressure
         results = map(
-            compare_result, before, (triple.temperature, triple.pressure), triple._responses
+            compare_result, before, (triple.temperature, triple.pressure), triple.responses
         )
         for symbol, result in zip("TP", results, strict=True):
             yield f"{' + '.join(point.phases)}, {symbol}", result

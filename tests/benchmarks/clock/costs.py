@@ -111,7 +111,7 @@ class Meter:
         result, self._jobs[job] = self.measure(cost, lambda: inner(flow, job))
         return result
 
-    def do(self, box: FilledBox, command: str, inner: Any = FilledBox._do) -> None:
+    def do(self, box: FilledBox, command: str, inner: Any = FilledBox.execute) -> None:
         """Count the evaluations of the run file's potential, and keep their time apart."""
         if not command.startswith("run ") or box.potential.name == "the surrogate":
             return inner(box, command)
@@ -149,7 +149,7 @@ def measure_costs(path: Path, n_ranks: int, is_divisible: bool = True) -> Costs:
         for owner, name, part in parts:
             stack.enter_context(meter.wrap(owner, name, part))
         stack.enter_context(patch.object(Team, "share", lambda *x, **y: meter.share(*x, **y)))
-        stack.enter_context(patch.object(FilledBox, "_do", lambda *x: meter.do(*x)))
+        stack.enter_context(patch.object(FilledBox, "execute", lambda *x: meter.do(*x)))
         stack.enter_context(
             patch.object(workflow.Workflow, "_run_job", lambda *x: meter.run_job(*x))
         )

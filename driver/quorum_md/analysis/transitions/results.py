@@ -75,14 +75,14 @@ class Transition(PlainResult):
     @property
     def model_error_bound(self) -> Any:
         """Upper bound of a model error that the runs do not resolve; right in 9 of 10 scans."""
-        if not self._n_members:
+        if not self.committee_size:
             return np.nan
         n_members = min(n for n in self.members.shape if n > 1)
         return upper_bound(np.std(self.members, ddof=1), self.model_error_noise, n_members)
 
     def __str__(self) -> str:
         box = f"a box of {self.n_atoms} atoms" if self.n_atoms else "this box"
-        value = "not found" if np.isnan(self.mean) else self._with_errors()
+        value = "not found" if np.isnan(self.mean) else self.with_errors()
         return f"{value}, {self.verdict} for {box}"
 
 
@@ -229,7 +229,7 @@ def _transition(scan: Scan, name: str, part: str | int | None, feature: Feature)
     title = f"{feature.words} of {label}"
     if feature.level is not None:
         title = f"{label} crosses {feature.level:g}"
-    origin = joined_origin([run._origin("", "") for run in scan.runs], title, scanned.unit)
+    origin = joined_origin([run.origin("", "") for run in scan.runs], title, scanned.unit)
     return Transition(
         found.x,
         found.error,
@@ -249,7 +249,7 @@ def _transition(scan: Scan, name: str, part: str | int | None, feature: Feature)
         overlaps=scan.overlaps,
         curve=np.concatenate([*map(_points, tables)]),
         temperature_K=None if scanned is TEMPERATURE else first.temperature_K,
-        pressure_GPa=None if scanned is PRESSURE else first._pressure_GPa,
+        pressure_GPa=None if scanned is PRESSURE else first.pressure_GPa,
         notes=_notes(scan, curve),
     )
 
@@ -275,6 +275,6 @@ def _points(table: Table) -> Array:
 
 def _notes(scan: Scan, curve: PooledCurve) -> list[str]:
     observable = curve.observable
-    own = [Detail(x) if x in observable._details else x for x in observable.note.splitlines()]
+    own = [Detail(x) if x in observable.details else x for x in observable.note.splitlines()]
     of_runs = [note for run in scan.runs for note in notes_on(run) if note not in run.doubts]
     return [*dict.fromkeys([*own, *of_runs])]

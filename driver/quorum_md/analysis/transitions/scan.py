@@ -137,7 +137,7 @@ class Scan:
 
 def only_part(frames: Run, observable: Observable, place: int) -> Observable:
     """One number of an observable, unless all of them follow from the same fluctuations."""
-    if frames._fluctuation(observable.name):
+    if frames.fluctuation(observable.name):
         return observable
     leading = observable.values.shape[: 2 if observable.committee else 1]
     return replace(observable, values=observable.values.reshape(*leading, -1)[..., place], axes=())
@@ -181,7 +181,7 @@ def _check_runs(runs: Sequence[Run], scanned: Scanned) -> None:
 def _place_of(part: str | int | None, frames: Run, observable: Observable) -> int:
     """The place of a number of an observable, from its name or its index."""
     names, size = observable.names, math.prod(len(axis.values) for axis in observable.axes)
-    if not frames._fluctuation(observable.name):
+    if not frames.fluctuation(observable.name):
         size = math.prod(observable.values.shape[2 if observable.committee else 1 :])
     if part is None and size == 1:
         return 0

@@ -380,7 +380,7 @@ def _spread(root: Root, shifts: Shifts) -> Members:
 def _judge_order(
     found: Finding, root: Root, curve: PooledCurve, average: Reweighted, shifts: Shifts
 ) -> None:
-    is_linear = curve.frames._committee_run()._is_linear
+    is_linear = curve.frames.committee_run().is_linear
     # a shift that all linear members share is no part of their spread
     second = shifts.second - shifts.second.mean() if is_linear else shifts.second
     noise2 = float(shifts.second_noise.mean())
@@ -396,6 +396,6 @@ def _judge_order(
         first=float(np.sqrt(np.mean(shifts.first**2))),
         higher=(Order("second", size, noise2**0.5),),
         sampling=root.sampling_error,
-        _is_linear=is_linear,
+        is_linear=is_linear,
     )
     found.reasons += filter(None, [expansion(evidence)])

@@ -178,7 +178,7 @@ def _with_members(
         value, error = mean.values[k]
     else:
         value, error = float(values.mean()), float(np.sqrt((errors**2).sum()) / len(errors))
-    scales = np.array([member._samples[-1].table.script._member_scale for member in members])
+    scales = np.array([member._samples[-1].table.script.member_scale for member in members])
     if (scales < 1).any():  # `quorum import --scale` has brought them nearer to the mean
         if np.ptp(scales) and not mean.values:
             raise QuorumError("--member: the files have different --scale; add a run of the mean")

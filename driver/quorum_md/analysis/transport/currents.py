@@ -63,7 +63,7 @@ def runs_at_constant_energy(logs: Sequence[PathLike]) -> list[ThermoTable]:
 def _disturbance(script: Script) -> str:
     """The reason why atoms do not move by Newton's equations alone; "" if they do."""
     for fix in script.fixes.values():
-        if fix.is_thermostat or damps(fix) or fix._has_role(Role.NOT_CANONICAL | Role.MONTE_CARLO):
+        if fix.is_thermostat or damps(fix) or fix.has_role(Role.NOT_CANONICAL | Role.MONTE_CARLO):
             return f"{fix.name} acts"
     if thermostats := [word for word in script.pair_style if word.startswith("dpd")]:
         return f"pair_style {thermostats[0]} is a thermostat"

@@ -30,7 +30,7 @@ def learn_page(file: LearnFile) -> Page:
     rounds, average = folder.rounds, settings.average
     material = settings.structure.formula or folder.cell.get_chemical_formula(empirical=True)
     page = Page(
-        f"Active learning for {material}: {average._transition or listed(average._names)}",
+        f"Active learning for {material}: {average.transition or listed(average.names)}",
         [],
         [Sentence("No committee has been fitted yet")],
         shortfalls=[] if folder.is_done else [folder.sentence()],
@@ -46,7 +46,7 @@ def learn_page(file: LearnFile) -> Page:
         page,
         results=_results(folder),
         methods=[
-            *methods_of_training(file, model, last.n_members, n_rounds, last._n_fitted),
+            *methods_of_training(file, model, last.n_members, n_rounds, last.n_fitted),
             *(
                 methods_of_diagram(diagram, "the mean of this committee")
                 if diagram
@@ -68,7 +68,7 @@ def learn_page(file: LearnFile) -> Page:
 
 
 def _title(folder: Folder, name: str, kelvin: float) -> str:
-    return folder.file.settings.average._transition or f"{name} at {kelvin:g} K"
+    return folder.file.settings.average.transition or f"{name} at {kelvin:g} K"
 
 
 def _results(folder: Folder) -> list[Table]:
@@ -114,8 +114,8 @@ def _runs(folder: Folder) -> Iterator[Sentence]:
             f"The melting point of the committee's mean was computed by interface pinning at {how}"
         )
         yield Sentence(text, [papers.PINNING, paper])
-    elif average._transition:
-        yield Sentence(f"The {average._transition} of this committee has not been computed yet")
+    elif average.transition:
+        yield Sentence(f"The {average.transition} of this committee has not been computed yet")
         return
     else:
         kelvins = listed([f"{x:g}" for x in average.temperatures_K])
@@ -125,7 +125,7 @@ def _runs(folder: Folder) -> Iterator[Sentence]:
             f"atoms at {kelvins} K and {how}, for at least {count(run.steps, 'step')}",
             [paper],
         )
-        if folder.file.settings._goal == "alloy":
+        if folder.file.settings.goal == "alloy":
             yield Sentence("Unlike atoms were exchanged by swap Monte Carlo")
     yield Sentence(
         "The model error is the standard deviation over the members, whose results were obtained "
@@ -156,7 +156,7 @@ def _rounds(folder: Folder) -> list[Table]:
         Row(
             [
                 f"round {k}",
-                *map(str, (x._n_fitted, x.n_members)),
+                *map(str, (x.n_fitted, x.n_members)),
                 *(f"{error:.2g}" for error in errors),
             ]
         )

@@ -86,7 +86,7 @@ def tabulate_search(search: Search | None) -> list[Table]:
 
 def phases_page(result: Diagram) -> Page:
     """The results of a phases.toml with a potential."""
-    diagram = result._fitted
+    diagram = result.fitted
     caption = f"{subject_of(diagram)}. Bands and bars show one standard error or one model error."
     script = diagram.potential.table.script
     return Page(

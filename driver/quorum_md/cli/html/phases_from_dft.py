@@ -81,7 +81,7 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
         evidence_pictures=[picture_of_verification(verification)],
         inputs=inputs_of_training(file),
         files=[
-            *files_of_training(file, loop.labels._labeller, model),
+            *files_of_training(file, loop.labels.labeller, model),
             *files_of(file, [x.file for x in file.settings.phases.values()]),
         ],
     )

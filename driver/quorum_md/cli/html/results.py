@@ -29,7 +29,7 @@ def results_table(title: str, results: Iterable[Titled], has_committee: bool = F
     `has_committee` says that there is one even if no result has members, as when none was found.
     """
     titled = [*results]
-    n_cells = 3 if has_committee or any(result._n_members for _, result in titled) else 2
+    n_cells = 3 if has_committee or any(result.committee_size for _, result in titled) else 2
     head = ["quantity", *["value", "± sampling", "± model"][:n_cells], "unit"]
     rows = [row for pair in titled for row in _rows(*pair, _cells, n_cells)]
     return Table(title, head, rows, _OF_ERRORS if n_cells == 3 else _OF_SAMPLING)

@@ -66,7 +66,7 @@ def positions_page(transitions: Sequence[Transition], runs: Sequence[Run]) -> Pa
         ),
         Sentence("It is that of the simulated box, without an extrapolation in size"),
     ]
-    if n_members := max(x._n_members for x in transitions):
+    if n_members := max(x.committee_size for x in transitions):
         text = f"The model error is the standard deviation over {n_members} members, to first order"
         methods.append(Sentence(text, [papers.COMMITTEE]))
     titled = [(f"{x.origin.name} at {_shared_state(x)}", x) for x in transitions]
@@ -117,7 +117,7 @@ def _sampling(runs: Sequence[Run]) -> Iterator[Sentence]:
 
     where = known([x.n_atoms for x in runs], " of {} atoms")
     where += f" at {span([x.temperature_K for x in runs])} K"
-    where += known([x._pressure_GPa for x in runs], " and {} GPa")
+    where += known([x.pressure_GPa for x in runs], " and {} GPa")
     where += " and constant volume" if all(x.constant_volume for x in runs) else ""
     where += known([x.timestep_fs for x in runs], ", with a time step of {} fs")
     n_frames, n_discarded = sum(len(x.steps) for x in runs), sum(x.n_discarded for x in runs)

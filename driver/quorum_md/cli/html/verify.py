@@ -58,7 +58,7 @@ def perturbation(n_points: int, where: str, force_error: float) -> Sentence:
 
 def methods_of_verification(verification: Verification, where: str) -> Iterator[Sentence]:
     """How the results were corrected."""
-    differences = verification._differences.values()
+    differences = verification.differences.values()
     yield perturbation(sum(len(x.rows) for x in differences), where, verification.force_error)
     if not all(x.has_forces for x in differences):
         yield Sentence("That error was estimated from the energies, as no forces were compared")
@@ -69,7 +69,7 @@ def methods_of_verification(verification: Verification, where: str) -> Iterator[
             "pair and triplet descriptors, which was evaluated along the run, and its residual was "
             "measured by cross-validation"
         )
-    yield from _describe_settings(verification._cells)
+    yield from _describe_settings(verification.cells)
     yield Sentence(
         "The stated error combines that of the finite number of single points with that of the "
         "runs and of the truncated expansion"
@@ -107,7 +107,7 @@ def evidence_of_verification(verification: Verification) -> Table:
     """The single points of each run."""
     rows = [
         Row([name, str(len(x.rows)), str(len(x.fit_eV)), f"{100 * x.force_error:.2g}", *spreads])
-        for name, x in verification._differences.items()
+        for name, x in verification.differences.items()
         for spreads in [[f"{y.std(ddof=1):.2g}" for y in (x.energies_eV, x.rest_eV)]]
     ]
     head = ["run", "single points", "frames", "force error / %", "scatter / eV", "residual / eV"]
@@ -137,7 +137,7 @@ def verify_page(
     results, kelvin = verification.results, verification.temperature_K
     where = f"frames of a run at {kelvin:g} K"
     if run_file:
-        where = f"frames from {count(len(verification._differences), 'run')} of small cells"
+        where = f"frames from {count(len(verification.differences), 'run')} of small cells"
     methods = [*methods_of_verification(verification, where)]
     if is_added:
         methods.append(Sentence("The shifts were added to the averages of a larger run"))

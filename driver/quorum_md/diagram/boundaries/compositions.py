@@ -86,18 +86,18 @@ def add_compositions(point: Transition) -> Transition:
     results = []
     for number, fraction in enumerate(point.fractions):
         isothermal = _make_isothermal_response(point, number)
-        response = isothermal.plus(point._balance.times(isothermal.slope(TEMPERATURE)))
+        response = isothermal.plus(point.balance.times(isothermal.slope(TEMPERATURE)))
         origin = replace(point.origin, name=f"x of {point.phases[number]}", unit="")
         result = response.make_result(origin, fraction, is_judged=False)
         result = replace(result, verdict=point.verdict, reasons=full_reasons(point))
         results.append(judge_solubility(result, float(np.ptp(point.fractions))))
         responses.append(response)
-    return replace(point, compositions=tuple(results), _composition_responses=tuple(responses))
+    return replace(point, compositions=tuple(results), composition_responses=tuple(responses))
 
 
 def _make_isothermal_response(point: Transition, number: int) -> LinearCombination:
     """Return the response of one fraction of an invariant point at a fixed temperature."""
-    by_name = {phase.name: phase for phase, _ in point._balance.parts}
+    by_name = {phase.name: phase for phase, _ in point.balance.parts}
     phases = [by_name[name] for name in point.phases]
     fractions = np.array(point.fractions)
     if len(phases) == 3:  # an end of the tie line to the farthest phase
@@ -105,7 +105,7 @@ def _make_isothermal_response(point: Transition, number: int) -> LinearCombinati
         states = make_states(point.temperature_K, point.pressure_GPa, fractions[pair])
         return make_end_response([phases[k] for k in pair], states, pair.index(number))
     if point.kind == "transition" or not all(phase.is_solution for phase in phases):
-        return point._balance.times(0)
+        return point.balance.times(0)
     # a congruent or a critical point is an extremum of the temperature along x
-    slope = point._balance.differentiate(FRACTION, FRACTION_STEP)
+    slope = point.balance.differentiate(FRACTION, FRACTION_STEP)
     return slope.times(-1 / slope.differentiate(FRACTION, FRACTION_STEP).value)

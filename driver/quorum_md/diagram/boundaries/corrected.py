@@ -83,15 +83,15 @@ class CorrectedBoundaries:
         phases = self.phases
         if of_model.is_extrapolated:
             phases = [continue_phase(phase, (0.0, 1.0)) for phase in phases]
-        response = of_model._balance.substitute(phases)
-        step, reasons = self._solve([response], [of_model._axis])
+        response = of_model.balance.substitute(phases)
+        step, reasons = self._solve([response], [of_model.axis])
         largest_weight = max(np.abs(stencil.weights).max() for _, stencil in response.parts)
         gap = response.move(step).times(1 / largest_weight)
-        state = of_model._state + step
+        state = of_model.state + step
         point = make_transition(
             gap,
             state,
-            of_model._axis,
+            of_model.axis,
             of_model.origin,
             np.empty(0),
             kind=of_model.kind,
@@ -123,7 +123,7 @@ class CorrectedBoundaries:
 
     def follow_triple_point(self, of_model: TriplePoint) -> TriplePoint:
         """Return where the corrected free energies have a triple point of the model."""
-        gaps = [response.substitute(self.phases) for response in of_model._responses]
+        gaps = [response.substitute(self.phases) for response in of_model.responses]
         step, reasons = self._solve(gaps, self.domain.axes)
         responses = solve_linearised([gap.move(step) for gap in gaps], self.domain.axes)
         state = make_states(of_model.temperature.mean, of_model.pressure.mean, 0.0) + step
@@ -154,16 +154,16 @@ class CorrectedBoundaries:
 
     def _judge(self, point: Transition) -> Transition:
         """Return a transition with the reasons that depend on how far the correction moves it."""
-        shift = float(point._balance.sum_correction(self.correction)[0])
+        shift = float(point.balance.sum_correction(self.correction)[0])
         if point.of_model is not None:
             shift = point.mean - point.of_model.mean
         shift_eV = 0.0
         if point.kind == "critical":
             point = add_error(point, SMALL_CELLS, _CRITICAL_ERROR * shift)
         else:
-            reasons = self._judge_shift(point._balance, point._axis, point.mean, shift)
+            reasons = self._judge_shift(point.balance, point.axis, point.mean, shift)
             point = doubted(point, *reasons)
-            if point._axis == TEMPERATURE:
+            if point.axis == TEMPERATURE:
                 shift_eV = shift * point.entropy_k * BOLTZMANN_EV_K
         states = make_states(point.temperature_K, point.pressure_GPa, point.fractions or [0.0])
         if point.is_extrapolated:
@@ -175,7 +175,7 @@ class CorrectedBoundaries:
         """Return a corrected triple point with the reasons against its shift, and with `others`."""
         reasons = [*others]
         for axis, result in enumerate((point.temperature, point.pressure)):
-            response = point._responses[axis]
+            response = point.responses[axis]
             shift = float(response.sum_correction(self.correction)[0])
             reasons += self._judge_shift(response, axis, result.mean, shift)
         temperature = doubted(point.temperature, *reasons)
@@ -251,12 +251,12 @@ class CorrectedBoundaries:
 
 def _find_counterpart(point: Transition, others: Sequence[Transition]) -> Transition | None:
     """Return the transition of another diagram that corresponds to a point, if there is one."""
-    fixed = 1 - point._axis
+    fixed = 1 - point.axis
     alike = [
         other
         for other in others
         if (other.kind, other.phases, other.unit) == (point.kind, point.phases, point.unit)
-        and np.isclose(other._state[fixed], point._state[fixed])
+        and np.isclose(other.state[fixed], point.state[fixed])
         and (point.kind != "transition" or other.fractions == point.fractions)
     ]
 

@@ -23,7 +23,7 @@ def judge_tie_line(line: TieLine, phases: Sequence[FreeEnergy]) -> TieLine:
     """Return a tie line with the doubts that the solubilities of all phases give."""
     ends = {*zip(line.phases, (float(end.mean) for end in line.fractions), strict=True)}
     errors = [float(end.sampling_error) for end in line.fractions]
-    results = [*zip(line._responses, errors, strict=True)]
+    results = [*zip(line.responses, errors, strict=True)]
     reasons = [*_find_doubts(line.temperature_K, ends, results, phases)]
     if not reasons:
         return line
@@ -34,7 +34,7 @@ def judge_tie_line(line: TieLine, phases: Sequence[FreeEnergy]) -> TieLine:
 def judge_point(point: Transition, phases: Sequence[FreeEnergy]) -> Transition:
     """Return an invariant point with the doubts that the solubilities of all phases give."""
     ends = {*zip(point.phases, point.fractions, strict=True)}
-    results = [(point._balance, float(point.sampling_error))]
+    results = [(point.balance, float(point.sampling_error))]
     reasons = [*_find_doubts(point.temperature_K, ends, results, phases)]
     return doubted(point, *reasons) if reasons else point
 

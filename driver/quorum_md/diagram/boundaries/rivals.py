@@ -51,7 +51,7 @@ class Rival(NamedTuple):
 
 def list_third_phases(phases: Sequence[FreeEnergy], transition: Transition) -> Iterator[Rival]:
     """Yield all other phases that are known at a transition of one composition."""
-    state = transition._state
+    state = transition.state
     pair = [phase for phase in phases if phase.name in transition.phases]
     pair.sort(key=lambda phase: phase.is_melt)
     for other in (x for x in phases if x not in pair and x.is_known(state)):
@@ -59,8 +59,8 @@ def list_third_phases(phases: Sequence[FreeEnergy], transition: Transition) -> I
         if any(other.name not in x.measured_phases for x in references):
             continue  # `CorrectedBoundaries` judges a phase without single points
         gaps = [LinearCombination.between(phase, other, state) for phase in pair]
-        slopes = [float(gap.slope(transition._axis)[0]) for gap in gaps]
-        gap = gaps[0].plus(transition._balance.times(slopes[0]))
+        slopes = [float(gap.slope(transition.axis)[0]) for gap in gaps]
+        gap = gaps[0].plus(transition.balance.times(slopes[0]))
         melts = pair[1].is_melt and not (pair[0].is_melt or other.is_melt)
         yield Rival(other.name, transition, gap, min(map(abs, slopes)), melts * abs(slopes[1]))
 
@@ -86,7 +86,7 @@ def settle_ties(
             return False
         first, second = (by_name[name] for name in point.phases)
         states = path[first.is_known(path) & second.is_known(path)]
-        (error_eV,) = LinearCombination.between(first, second, point._state).sampling_error
+        (error_eV,) = LinearCombination.between(first, second, point.state).sampling_error
         return bool(np.ptp(second(states) - first(states)) < 2 * RESOLVED * error_eV)
 
     points = [x for x in transitions if not is_noise(x)]

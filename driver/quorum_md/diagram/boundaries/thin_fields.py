@@ -53,7 +53,7 @@ def _describe_thin_field(first: Transition, second: Transition) -> str:
         is_same = (first.phases[a], first.phases[b]) == (second.phases[c], second.phases[d])
         low = max(first.fractions[a], second.fractions[c])
         if is_same and low < min(first.fractions[b], second.fractions[d]):
-            (error_K,) = first._balance.plus(second._balance.times(-1.0)).sampling_error
+            (error_K,) = first.balance.plus(second.balance.times(-1.0)).sampling_error
             height_K = abs(first.mean - second.mean)
             if height_K < RESOLVED * error_K:
                 names = f"{first.labels[a]} + {first.labels[b]}"

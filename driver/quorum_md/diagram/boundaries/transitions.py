@@ -79,7 +79,7 @@ def make_transition(
         timestep_error=budget[TIMESTEP],
         error_budget=budget,
         n_crossing=int(np.isfinite(roots).sum()),
-        _balance=response,
+        balance=response,
         **fields,
     )
 
@@ -126,7 +126,7 @@ def find_transitions(
     points = [
         point
         for point in transitions
-        if point.is_stable and (abs(point.slope_K_GPa) > steep_K_GPa) == (point._axis == PRESSURE)
+        if point.is_stable and (abs(point.slope_K_GPa) > steep_K_GPa) == (point.axis == PRESSURE)
     ]
     return sort_transitions(points, domain)
 
@@ -134,7 +134,7 @@ def find_transitions(
 def sort_transitions(transitions: Sequence[Transition], domain: Domain) -> list[Transition]:
     """Sort points of P–T lines along these, and others by value with the stable ones first."""
     if domain.is_plane:
-        return sorted(transitions, key=lambda x: (sorted(x.phases), x.unit, x._state[1 - x._axis]))
+        return sorted(transitions, key=lambda x: (sorted(x.phases), x.unit, x.state[1 - x.axis]))
     return sorted(transitions, key=lambda x: (not x.is_stable, x.mean))
 
 

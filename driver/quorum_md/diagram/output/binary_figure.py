@@ -83,7 +83,7 @@ class BinaryFigure:
         self._points = _list_invariants(diagram)
         self._range_K = self._choose_temperatures_K()
         self._has_table = False
-        self._lines: list[Array] = []  # these and the markers are in the units of the axes
+        self.lines: list[Array] = []  # these and the markers are in the units of the axes
         self._markers: list[Array] = []
 
     def draw(self) -> None:
@@ -129,8 +129,8 @@ class BinaryFigure:
             self._ax.plot([], [], color=DARK, lw=_WIDTH_PT, label="anchored")
             for line in (*lines, *map(list_points, points)):
                 label = f"{name}, not anchored"
-                self._lines.append(self._convert(line))
-                self._ax.plot(*self._lines[-1].T, color="0.65", lw=0.5, zorder=1, label=label)
+                self.lines.append(self._convert(line))
+                self._ax.plot(*self.lines[-1].T, color="0.65", lw=0.5, zorder=1, label=label)
         for x in self._diagram.measurements:
             is_target = x.is_target and computed is not self._diagram
             style: dict[str, Any] = {"color": "firebrick", "zorder": 5}
@@ -144,8 +144,8 @@ class BinaryFigure:
                 self._markers.append(place)
 
     def _plot(self, points: Any, **style: Any) -> None:
-        self._lines.append(self._convert(points))
-        self._ax.plot(*self._lines[-1].T, color=DARK, lw=_WIDTH_PT, **style)
+        self.lines.append(self._convert(points))
+        self._ax.plot(*self.lines[-1].T, color=DARK, lw=_WIDTH_PT, **style)
 
     def _mark_doubts(self) -> None:
         doubted = [x for x in _list_verdicts(self._diagram) if x[1] != "ok"]
@@ -240,7 +240,7 @@ class BinaryFigure:
     ) -> None:
         painter = ErrorPainter(self._ax, self._convert, kind, lines)
         painter.draw(label, points)
-        self._lines += painter.bars
+        self.lines += painter.bars
 
     def _draw_overlays(self) -> None:
         domain = self._diagram.domain
@@ -251,8 +251,8 @@ class BinaryFigure:
                 style: dict[str, Any] = {"color": next(colors), "lw": _WIDTH_PT, "zorder": 3}
                 style["dashes"] = 4, 2  # our own boundary shows between them
                 for line in trace_database(path, self._diagram):
-                    self._lines.append(self._convert(line))
-                    self._ax.plot(*self._lines[-1].T, **style)
+                    self.lines.append(self._convert(line))
+                    self._ax.plot(*self.lines[-1].T, **style)
                 self._ax.plot([], [], label=plain(Path(path).name).lstrip("_"), **style)
                 continue
             lows, highs = np.transpose([self._binary.span, self._range_K])
@@ -268,7 +268,7 @@ class BinaryFigure:
     def write_labels(self) -> None:
         """Name the fields, and write the values or the numbers of the invariant points."""
         canvas = Canvas(self._ax)
-        for line in self._lines:
+        for line in self.lines:
             canvas.block_line(line)
         for marker in self._markers:
             canvas.block_marker(marker)

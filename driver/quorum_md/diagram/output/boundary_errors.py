@@ -95,7 +95,7 @@ class ErrorPainter:
         self._ax = ax
         self._convert = convert
         self._kind = kind
-        self._lines = [x for x in lines if x.offsets[kind].any()]
+        self.lines = [x for x in lines if x.offsets[kind].any()]
         self._limits = np.transpose([ax.get_xlim(), ax.get_ylim()])
         self._scales = np.ptp(self._limits, axis=0)
         self._name, (self._color, self._alpha) = [*BANDS.items()][kind]
@@ -112,7 +112,7 @@ class ErrorPainter:
     def _are_narrow(self) -> bool:
         narrow = 0.0
         whole = 0.0
-        for line in self._lines:
+        for line in self.lines:
             widths = np.hypot(*(np.subtract(*self._trace_edges(line)) / self._scales).T)
             steps = np.diff(self._measure_lengths(line))
             narrow += steps[widths[1:] <= _WIDEST_BAND].sum()
@@ -123,7 +123,7 @@ class ErrorPainter:
         """Draw the errors of the lines and of some invariant points, and add them to the legend."""
         if self.has_bands:
             self._draw_bands(label)
-        elif self._lines or points:
+        elif self.lines or points:
             self._ax.plot([], [], label=label, **self._bar_style)
             for place, half in self._list_bars():
                 self._draw_bar(place, half)
@@ -138,14 +138,14 @@ class ErrorPainter:
         from matplotlib.path import Path as Outline
 
         # as parts of one path, bands are no darker where they overlap
-        triangles = np.vstack([_cut_into_triangles(*self._trace_edges(x)) for x in self._lines])
+        triangles = np.vstack([_cut_into_triangles(*self._trace_edges(x)) for x in self.lines])
         style: dict[str, Any] = {"color": self._color, "alpha": self._alpha, "lw": 0}
         outline = Outline.make_compound_path_from_polys(triangles)
         self._ax.add_artist(PathPatch(outline, gid=self._name, **style))
         self._ax.fill_between([], [], [], label=label, **style)
 
     def _list_bars(self) -> Iterator[tuple[Array, Array]]:
-        for line in self._lines:
+        for line in self.lines:
             lengths = self._measure_lengths(line)
             n_bars = max(1, round(lengths[-1] / _BAR_SPACING))
             wanted = (np.arange(n_bars) + line.phase_of_bars) / n_bars * lengths[-1]

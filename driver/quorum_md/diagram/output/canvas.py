@@ -47,7 +47,7 @@ class Canvas:
         self._origin, corner = np.transpose([ax.get_xlim(), ax.get_ylim()])
         counts = np.maximum(np.rint(np.array(ax.bbox.size) * 72 / ax.figure.dpi), 10).astype(int)
         self._steps = (corner - self._origin) / counts
-        self._lines = np.zeros(counts, dtype=bool)  # (across, up)
+        self.lines = np.zeros(counts, dtype=bool)  # (across, up)
         self._texts = np.zeros(counts, dtype=bool)
 
     def convert_points(self, axis: int, points: float) -> float:
@@ -56,7 +56,7 @@ class Canvas:
 
     def list_centres(self, axis: int) -> Array:
         """Return the places of the cells along x (0) or y (1)."""
-        return self._origin[axis] + (np.arange(self._lines.shape[axis]) + 0.5) * self._steps[axis]
+        return self._origin[axis] + (np.arange(self.lines.shape[axis]) + 0.5) * self._steps[axis]
 
     def _find_cells(self, points: Any) -> Array:
         return (np.reshape(points, (-1, 2)) - self._origin) / self._steps - 0.5
@@ -66,22 +66,22 @@ class Canvas:
         lengths = np.r_[0, np.hypot(*np.diff(cells, axis=0).T).cumsum()]
         along = np.linspace(0, lengths[-1], 2 + round(2 * min(lengths[-1], 1e4)))
         dense = np.rint([np.interp(along, lengths, x) for x in cells.T]).astype(int)
-        return tuple(np.clip(dense.T, 0, np.array(self._lines.shape) - 1).T)
+        return tuple(np.clip(dense.T, 0, np.array(self.lines.shape) - 1).T)
 
     def mark_line(self, points: Any) -> Any:
         """Return a mask of the cells along a line through some points (n, 2)."""
-        mask = np.zeros_like(self._lines)
+        mask = np.zeros_like(self.lines)
         mask[self._trace(self._find_cells(points))] = True
         return mask
 
     def block_line(self, points: Any) -> None:
         """Keep labels off a line."""
-        self._lines[self._trace(self._find_cells(points))] = True
+        self.lines[self._trace(self._find_cells(points))] = True
 
     def block_marker(self, point: Any) -> None:
         """Keep labels off a marker."""
         across, up = np.clip(np.rint(self._find_cells(point)[0]), -9, 1e5).astype(int)
-        self._lines[max(across - 2, 0) : max(across + 3, 0), max(up - 2, 0) : max(up + 3, 0)] = True
+        self.lines[max(across - 2, 0) : max(across + 3, 0), max(up - 2, 0) : max(up + 3, 0)] = True
 
     def _measure(self, form: Form) -> tuple[int, int]:
         """Return the odd numbers of cells that a label needs, with a margin."""
@@ -94,7 +94,7 @@ class Canvas:
 
     def _mark_room(self, form: Form, within: Any = True) -> Any:
         """Return a mask of the cells on which a label can be centred."""
-        is_free = within & ~self._lines & ~self._texts
+        is_free = within & ~self.lines & ~self._texts
         return ndimage.minimum_filter(is_free, self._measure(form), mode="constant")
 
     def write_within(self, region: Any, *forms: Form) -> bool:
@@ -120,7 +120,7 @@ class Canvas:
                 target = targets[np.hypot(*(targets - cell).T).argmin()]
                 path = np.transpose(self._trace(np.array([cell, target])))
                 outer = path[np.hypot(*(path - target).T) > 3.5]
-                if not (self._lines | self._texts)[tuple(outer.T)].any():  # no line lies between
+                if not (self.lines | self._texts)[tuple(outer.T)].any():  # no line lies between
                     self._write(form, cell)
                     return
         nearest = targets[np.hypot(*(targets - wanted).T).argmin()]
@@ -128,7 +128,7 @@ class Canvas:
 
     def write_with_leader(self, point: Any, form: Form) -> None:
         """Write a label at the nearest free place, with a line to a point."""
-        (target,) = np.clip(self._find_cells(point), -0.5, np.array(self._lines.shape) - 0.5)
+        (target,) = np.clip(self._find_cells(point), -0.5, np.array(self.lines.shape) - 0.5)
         cells = np.argwhere(self._mark_room(form))
         gaps = np.hypot(
             *np.maximum(np.abs(cells - target) - np.divide(self._measure(form), 2), 0).T
@@ -139,11 +139,11 @@ class Canvas:
         def count_costs() -> Iterator[float]:
             for cell in tried:
                 path = self._trace(np.array([cell, target]))
-                yield len(path[0]) + 300 * self._texts[path].any() + 3 * self._lines[path].sum()
+                yield len(path[0]) + 300 * self._texts[path].any() + 3 * self.lines[path].sum()
 
         cell = tried[np.argmin([*count_costs()])] if len(tried) else target
         self._write(form, cell, target)
-        self._lines[self._trace(np.array([cell, target]))] = True
+        self.lines[self._trace(np.array([cell, target]))] = True
 
     def _write(self, form: Form, cell: Any, target: Any = None) -> None:
         place, aim = (

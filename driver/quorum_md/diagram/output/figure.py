@@ -186,8 +186,8 @@ def _draw_plane(ax: Axes, diagram: Equilibria) -> None:
     for point in diagram.triple_points:
         ax.plot(point.pressure.mean, point.temperature.mean, "o", color=DARK)
     marks = []
-    for x in (x for x in diagram.transitions if diagram.domain.contains(x._state)):
-        error_K, error_GPa = x.sampling_error * np.eye(2)[x._axis]
+    for x in (x for x in diagram.transitions if diagram.domain.contains(x.state)):
+        error_K, error_GPa = x.sampling_error * np.eye(2)[x.axis]
         marks.append(Mark(x.pressure_GPa, x.temperature_K, error_GPa, error_K, x.verdict))
     draw_marks(ax, diagram, marks)
     ax.set(xlabel=AXIS_LABELS[PRESSURE], ylabel=AXIS_LABELS[TEMPERATURE])

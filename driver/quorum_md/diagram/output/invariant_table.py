@@ -40,7 +40,7 @@ def list_rows(diagram: Equilibria, view: View, points: Sequence[Transition]) -> 
         rows.append(
             [
                 str(number),
-                point._format_equation(names) or f"critical point of {typeset(point.labels[0])}",
+                point.format_equation(names) or f"critical point of {typeset(point.labels[0])}",
                 ", ".join(format_fraction(places[k, 0], view) for k in order),
                 _format_temperature(point, places[0, 1]),
                 "" if verdict == "ok" else verdict,
@@ -51,7 +51,7 @@ def list_rows(diagram: Equilibria, view: View, points: Sequence[Transition]) -> 
 
 def _format_temperature(point: Transition, value: float) -> str:
     text = f"{value:.0f}".replace("-", "−")
-    if point._is_target:
+    if point.is_target:
         return f"{text} (target)"
     errors = (x for x in (point.sampling_error, point.model_error) if np.isfinite(x))
     return " ± ".join([text, *(f"{x:.{int(x < 0.95)}f}" for x in errors)])

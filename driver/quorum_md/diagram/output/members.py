@@ -39,7 +39,7 @@ def describe_members(diagram: Equilibria) -> list[str]:
 def collect_members(diagram: Equilibria, point: Transition) -> dict[str, Any]:
     """Return the keys of JSON on the members of a transition."""
     interval = interval_for_json(point.model_error, len(point.members), diagram.is_calibrated)
-    return {"distances": point._balance.distances, **interval}
+    return {"distances": point.balance.distances, **interval}
 
 
 def collect_interval(diagram: Equilibria) -> dict[str, Any]:

@@ -54,7 +54,7 @@ def name_reaction(point: Transition) -> str:
         return f"critical point of {point.labels[0]}"
     if point.kind == "transition":
         return point.title
-    return f"{point.reaction}: {point._format_equation(number_twins(point.labels))}"
+    return f"{point.reaction}: {point.format_equation(number_twins(point.labels))}"
 
 
 def format_fractions(point: Transition) -> str:

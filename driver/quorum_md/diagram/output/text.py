@@ -137,13 +137,13 @@ def _tabulate_phases(diagram: Equilibria) -> Table:
 
 def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
     domain = diagram.domain
-    points = [point for point in diagram.placed_transitions if point._axis == axis]
+    points = [point for point in diagram.placed_transitions if point.axis == axis]
     headings = "T / K", "P / GPa"
     head = ["transition", headings[1 - axis], headings[axis], *_ERRORS]
     rows = [[*head, "x", "Δs / k", "Δv / Å³", "members", "verdict"]]
     for point in points:
-        row = [name_reaction(point), f"{point._state[1 - axis]:.4g}", *format_result(point)]
-        if point._is_target:
+        row = [name_reaction(point), f"{point.state[1 - axis]:.4g}", *format_result(point)]
+        if point.is_target:
             row[2:] = f"{point.mean:.1f}", "target", "–"
         row.append(format_fractions(point))
         entropy = "" if point.kind == "critical" else f"{point.entropy_k:.3g}"

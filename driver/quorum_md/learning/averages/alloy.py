@@ -93,13 +93,13 @@ class Alloy:
         of a small part of the alloy is."""
         n_sites = len(self.sites(atoms))
         symbols = np.repeat(self.elements, self.counts(n_sites, None if is_exact else rng))
-        return self._filled(atoms, rng.permutation(symbols).tolist())
+        return self.filled(atoms, rng.permutation(symbols).tolist())
 
     def end_member(self, atoms: Atoms, element: str) -> Atoms:
         """A copy with one element on all mixed sites."""
-        return self._filled(atoms, [element] * len(self.sites(atoms)))
+        return self.filled(atoms, [element] * len(self.sites(atoms)))
 
-    def _filled(self, atoms: Atoms, symbols: Sequence[str]) -> Atoms:
+    def filled(self, atoms: Atoms, symbols: Sequence[str]) -> Atoms:
         copy, sites = atoms.copy(), self.sites(atoms)
         copy.symbols[sites] = symbols
         for name, by_element in self.stated.items():

@@ -47,7 +47,7 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
         text = f"has no atoms within cutoff_A = {cutoff_A:g} of each other; give lengths in Å"
         raise file.error(table, f"file: {name}: {text}")
     is_natural = has_natural_mass(atoms.get_masses(), Atoms(atoms.numbers).get_masses()).all()
-    if "density" in file.settings.average._names and not is_natural:
+    if "density" in file.settings.average.names and not is_natural:
         text = "has isotopes, but the runs take natural masses; average volume in place of density"
         raise file.error(table, f"file: {name}: {text}")
     atoms.set_initial_magnetic_moments(read_initial_moments(atoms))

@@ -27,9 +27,9 @@ class Round(Protocol):
     """The attributes of `rounds.Round` that are drawn."""
 
     @property
-    def _n_fitted(self) -> int: ...
+    def n_fitted(self) -> int: ...
 
-    def _of(self, observable: str, temperature_K: float | None = None) -> Sequence[Any]: ...
+    def of(self, observable: str, temperature_K: float | None = None) -> Sequence[Any]: ...
 
 
 # calculations, observable, temperature in K, and the value of DFT
@@ -48,8 +48,8 @@ def errors_figure(
 ) -> Figure:
     """Draw a panel for each observable; one of several numbers shows its largest errors."""
     with style():
-        figure, panels = new_panels(len(average._errors))
-        for axes, name in zip(panels, average._errors, strict=True):
+        figure, panels = new_panels(len(average.errors))
+        for axes, name in zip(panels, average.errors, strict=True):
             _draw_panel(axes, rounds, average, name, [x for x in verified if x[1] == name])
         legend(figure, panels)
     return figure
@@ -70,7 +70,7 @@ def _draw_panel(
 ) -> None:
     kelvins, n_rows = average.temperatures_K, 0
     for kelvin, color in zip(kelvins, colors(len(kelvins)), strict=True):
-        found = [(x._n_fitted, values) for x in rounds if (values := x._of(name, kelvin))]
+        found = [(x.n_fitted, values) for x in rounds if (values := x.of(name, kelvin))]
         n_done = [n for n, _ in found]
         for kind, line in (("sampling", "s--"), ("model", "o-")):
             errors = [max(getattr(x, f"{kind}_error") for x in values) for _, values in found]
@@ -90,15 +90,15 @@ def _draw_panel(
     if verified:
         axes.plot([], [], color=DARK, label="± of the DFT value", **_DFT_ERROR)
         axes.plot([], [], color=DARK, label="|DFT − committee|", **_DFT_SHIFT)
-    error = average._errors[name]
+    error = average.errors[name]
     axes.axhline(error, color=GREY, ls=":", label="asked for")
     axes.set_yscale("log")
     low, high = axes.get_ylim()
     low, high = min(low, error / 2), max(high, 1.2 * error)
     axes.set_ylim(low, low * (high / low) ** (1 / max(0.4, 1 - _ROW * (n_rows + 1))))
-    units = (x.unit for entry in rounds for x in entry._of(name) if x.unit)
+    units = (x.unit for entry in rounds for x in entry.of(name) if x.unit)
     unit = next(units, "")
     axes.set(xlabel="DFT calculations", ylabel=f"error / {unit}" if unit else "error")
-    if len(average._errors) > 1:
+    if len(average.errors) > 1:
         axes.set_title(name)
     axes.locator_params(axis="x", integer=True)

@@ -90,7 +90,7 @@ class _TransitionTable:
     _of_lattice: str = ""  # its formula
 
     @property
-    def _has_crystal(self) -> bool:
+    def has_crystal(self) -> bool:
         return bool(self.file or self.structure)
 
     def __post_init__(self) -> None:
@@ -131,7 +131,7 @@ class Average:
     pressure_GPa: float = 0.0  # pressure of the runs
 
     def __post_init__(self) -> None:
-        kelvin, names = self.temperatures_K, self._names
+        kelvin, names = self.temperatures_K, self.names
         good: object = names and all(names) and len(set(names)) == len(names)
         expect(good, "observable", self.observable, "a name, or a list of different ones")
         for name in (MELTING_POINT, TRANSITION):
@@ -144,39 +144,39 @@ class Average:
         )
         good = kelvin and all(0 < t < math.inf for t in kelvin) and len(set(kelvin)) == len(kelvin)
         expect(good, "temperatures_K", kelvin, "positive numbers of K, all different")
-        good = not self._transition or len(kelvin) == 1
-        expect(good, "temperatures_K", kelvin, f"one for a {self._transition}, a guess of it")
+        good = not self.transition or len(kelvin) == 1
+        expect(good, "temperatures_K", kelvin, f"one for a {self.transition}, a guess of it")
         at_most("temperatures_K", len(kelvin), checks.STATES, "temperatures")
-        good = all(0 < error < math.inf for error in self._errors.values())
+        good = all(0 < error < math.inf for error in self.errors.values())
         expect(good, "error", self.error, "a positive number")
         expect(abs(self.pressure_GPa) < math.inf, "pressure_GPa", self.pressure_GPa, "GPa")
 
     @property
     def is_melting_point(self) -> bool:
         """The melting point is wanted, not an average of one phase."""
-        return self._names == (MELTING_POINT,)
+        return self.names == (MELTING_POINT,)
 
     @property
-    def _transition(self) -> str:
+    def transition(self) -> str:
         """The words for the temperature that is wanted; "" for averages of one phase."""
-        is_wanted = self._names in ((MELTING_POINT,), (TRANSITION,))
-        return self._names[0].replace("_", " ") if is_wanted else ""
+        is_wanted = self.names in ((MELTING_POINT,), (TRANSITION,))
+        return self.names[0].replace("_", " ") if is_wanted else ""
 
     @property
-    def _names(self) -> tuple[str, ...]:
+    def names(self) -> tuple[str, ...]:
         return (self.observable,) if isinstance(self.observable, str) else tuple(self.observable)
 
     @property
-    def _errors(self) -> dict[str, float]:
+    def errors(self) -> dict[str, float]:
         """The error that is asked for, by observable."""
         if isinstance(self.error, tuple):
-            return dict(zip(self._names, self.error, strict=True))
-        return dict.fromkeys(self._names, self.error)
+            return dict(zip(self.names, self.error, strict=True))
+        return dict.fromkeys(self.names, self.error)
 
     @property
-    def _aim(self) -> str:
+    def aim(self) -> str:
         """All observables with their errors, as text."""
-        return ", ".join(f"{name} to ± {error:g}" for name, error in self._errors.items())
+        return ", ".join(f"{name} to ± {error:g}" for name, error in self.errors.items())
 
 
 @dataclass(frozen=True)
@@ -260,10 +260,10 @@ class LearnInput:
     )
 
     @property
-    def _goal(self) -> str:
+    def goal(self) -> str:
         """The kind of goal, as `goals` names it."""
-        if self.average._transition:
-            return self.average._transition
+        if self.average.transition:
+            return self.average.transition
         if self.structure.formula:
             return "molten alloy" if self.structure.phase == "melt" else "alloy"
         return self.structure.phase
@@ -291,16 +291,16 @@ def _check_transition(file: LearnFile) -> None:
     given = [key for key, value in vars(table).items() if value != getattr(plain, key)]
     allowed = {MELTING_POINT: ("method", "hold_shape"), TRANSITION: vars(table)}
     for key in sorted(given, key=lambda key: key == "names"):
-        if key not in allowed.get(settings.average._names[0], ()):
+        if key not in allowed.get(settings.average.names[0], ()):
             fitting = MELTING_POINT if key == "method" else TRANSITION
             advice = f'remove it, or give observable = "{fitting}"'
             raise file.error("transition", Problem("is not for this observable", advice, key))
     if settings.structure._melt and not settings.average.is_melting_point:
         advice = 'remove it, and for averages of the melt give the crystal phase = "melt"'
         raise file.error("structure", Problem("is for a melting point", advice, "_melt"))
-    if settings.average._names != (TRANSITION,):
+    if settings.average.names != (TRANSITION,):
         return
-    if not table._has_crystal:
+    if not table.has_crystal:
         raise file.error(
             "average",
             f"observable: {TRANSITION} needs a second crystal; give both in [phases], or for the "
@@ -311,13 +311,13 @@ def _check_transition(file: LearnFile) -> None:
             "transition", Problem("two crystals cannot be pinned", "remove it", "method")
         )
     if bool(table.k_points) != bool(settings.dft.k_points):
-        where = file._title_of("dft", "k_points")
+        where = file.title_of("dft", "k_points")
         raise file.error("transition", f"k_points: give them here and in {where}, or in neither")
 
 
 def warn_of_unused_keys(file: LearnFile) -> None:
     """Warn of each key of learn.toml that another one leaves without effect."""
-    settings, warn_if_given = file.settings, file._warn_if_given
+    settings, warn_if_given = file.settings, file.warn_if_given
     if not settings.average.is_melting_point or settings.transition.method == "phases":
         warn_if_given("structure", ("interface",), "no interface is pinned")
     if settings.transition.method == "pinning":
@@ -326,5 +326,5 @@ def warn_of_unused_keys(file: LearnFile) -> None:
         warn_if_given("dft", ("python", "reuse_process"), "it is for a calculator")
     if not settings.dft.k_points:
         warn_if_given("dft", ("only_meshes",), "there are no k_points")
-    if settings.run.engine == "i-pi" and not settings.average._transition:
+    if settings.run.engine == "i-pi" and not settings.average.transition:
         warn_if_given("run", ("ranks",), "i-PI runs on one rank")

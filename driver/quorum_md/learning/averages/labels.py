@@ -26,17 +26,17 @@ K_POINTS = inputs.K_POINTS  # in `info`: (n, 3), in units of the reciprocal vect
 class Labels(BaseLabels):
     """All calculations of a learn.toml."""
 
-    def _structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
+    def structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
         """The files of structures that the run file names, and `as_input` of the `Labeller`."""
         cell, settings = read_cell(self.file), self.file.settings
         return [settings.structure.file], lambda x: as_input(x, cell, settings.dft.k_points)
 
-    def _take_former_settings(self, before: dict[str, str]) -> None:
+    def take_former_settings(self, before: dict[str, str]) -> None:
         """Convert the `settings_of` in the rounds.json of a folder without settings.json."""
-        record, path = self._store.record, self._store.path
+        record, path = self.store.record, self.store.path
         if record.settings is not None or not before or not path.exists():
             return
-        now, direct = self._labeller.read_settings(), settings_of(self.file)
+        now, direct = self.labeller.read_settings(), settings_of(self.file)
         changed = [name for name in before if before[name] != direct.get(name)]
         # the files behind a job script had no digest
         newer = (

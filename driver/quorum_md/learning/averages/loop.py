@@ -112,17 +112,17 @@ class AverageLoop(Loop):
     def is_done(self) -> bool:
         return self.state.is_done
 
-    def _take_over(self) -> None:
+    def take_over(self) -> None:
         self.folder.take_over()
 
-    def _leave(self) -> None:
+    def leave(self) -> None:
         if any(entry.values for entry in self.state.rounds):
             self.state.draw()
 
     def sentence(self) -> str:
         return self.folder.sentence()
 
-    def _step(self) -> list[str]:
+    def step(self) -> list[str]:
         """Do what is next, and return the lines on what it has found."""
         state, numbers = self.state, list[int]()
         while number := self._incomplete():
@@ -148,10 +148,10 @@ class AverageLoop(Loop):
         state.add(self._round(len(state.rounds)))
         return state.lines(len(state.rounds) - 1)
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
         """Make ready for rounds: the engine, earlier results, and the volume of the crystal."""
-        self._prepare(self.settings.run.engine == "lammps")
-        self.tell(f"{self.settings.average._aim}; {self.goal.plan.runs_in_words}")
+        self.prepare(self.settings.run.engine == "lammps")
+        self.tell(f"{self.settings.average.aim}; {self.goal.plan.runs_in_words}")
         for line in [
             *describe_alloy(self.file),
             *self.goal.method_lines,
@@ -175,7 +175,7 @@ class AverageLoop(Loop):
         if number == 0:
             self._first_structures(folder)
         else:
-            before, rng = model_of(self.file.folder, number), self._rng(1000 + number)
+            before, rng = model_of(self.file.folder, number), self.rng(1000 + number)
             wanted = self._wanted(folder / WANTED, before, self.goal.next_wanted(), rng)
             # a round that may be the last leaves calculations for the check
             is_last = self.state.rounds[-1].is_met(self.settings.average)
@@ -191,12 +191,12 @@ class AverageLoop(Loop):
             rms_z=fit["rms_z"],
             energy_rmse_meV=fit["energy_rmse_meV"],
             force_rmse_eV_A=fit["force_rmse_eV_A"],
-            values=self._values(model, potential),
+            values=self.values(model, potential),
         )
         _check_leaving([*self.state.rounds, entry], folder)
         return entry
 
-    def _values(self, model: Path, potential: Potential) -> list[Value]:
+    def values(self, model: Path, potential: Potential) -> list[Value]:
         """The averages by a committee at all temperatures of the input."""
         return self.goal.values(model, potential, self._conditions(potential))
 
@@ -219,12 +219,12 @@ class AverageLoop(Loop):
             entry.check = math.nan  # it was made at other temperatures
             (model.parent / CHECKED).unlink(missing_ok=True)
             self.state.save()
-        entry.values = self._values(model, load_potential(model))
+        entry.values = self.values(model, load_potential(model))
         self.state.save()
 
     def _first_structures(self, folder: Path) -> None:
         """DFT results for the first round, as far as earlier ones are not enough."""
-        goal, rng = self.goal, self._rng(0)
+        goal, rng = self.goal, self.rng(0)
         earlier = [*self.labels.frames[: self.state.n_earlier], *self.labels.given]
         earlier = [*{atoms.info["calculation"]: atoms for atoms in earlier}.values()]
         alike = [*filter(goal.is_alike, earlier)]
@@ -234,16 +234,16 @@ class AverageLoop(Loop):
         if goal.n_first_melts and not kinds & {MELT, STRAINED_MELT}:
             if not (path := folder / MELTS).exists():
                 write_frames(path, goal.first_melts(rng))
-            self.labels._compute_all(read_frames(path))
+            self.labels.compute_all(read_frames(path))
         if wanted := goal.first_wanted(earlier):
-            self._first_batch(folder / WANTED, "start.pt", wanted, self._rng(1000))
+            self._first_batch(folder / WANTED, "start.pt", wanted, self.rng(1000))
 
     def _first_batch(self, path: Path, name: str, wanted: Sequence[Wanted], rng: Generator) -> None:
         """Fit a committee of this name to what is there, and calculate structures of its runs."""
         if not path.exists() and self.labels.n_left <= 0:
             raise OutOfTime
         self._fit(model := path.with_name(name), 0, _FIRST_EPOCHS)
-        self.labels._compute_all(self._wanted(path, model, wanted, rng))
+        self.labels.compute_all(self._wanted(path, model, wanted, rng))
 
     def _conditions(self, potential: Potential) -> list[Conditions]:
         """State of the run at each temperature, with the largest spread that the data allow."""
@@ -291,7 +291,7 @@ class AverageLoop(Loop):
         # frames of halted runs teach most; they judge the fit only as long as others are too few
         usual = [k for k in held_out if frames[k].info.get("config_type") != HALTED]
         held_out = usual if len(usual) >= HELD_OUT else held_out
-        return self._fit_to(
+        return self.fit_to(
             [atoms for k, atoms in enumerate(frames) if k not in held_out],
             [frames[k] for k in held_out],
             path,
@@ -307,7 +307,7 @@ class AverageLoop(Loop):
         """Begin to verify the last round if its errors are met, or if no later one will be."""
         state, values, n_done = self.state, self.state.newest(), self.labels.n_done
         if state.record and state.record.stage == OUTDATED:
-            n_done, state.rounds[-1]._verification = state.record.n_before, None
+            n_done, state.rounds[-1].verification = state.record.n_before, None
         if state.record or not values or not state.verifies:
             return
         is_flat, is_usable = state.is_flat_with(), all(math.isfinite(x.mean) for x in values)
@@ -376,13 +376,13 @@ class AverageLoop(Loop):
         model = model_of(self.file.folder, number)
         potential, path = load_potential(model), model.parent / CHECKED
         if not path.exists():
-            rng, conditions, structures = self._rng(2000 + number), self._conditions(potential), []
+            rng, conditions, structures = self.rng(2000 + number), self._conditions(potential), []
             for k in range(N_CHECKED):
                 state, wanted = conditions[k % len(conditions)], self.goal.checked(k)
                 cell = self.goal.plan_of(wanted.kind).checked
                 structures.append(self._snapshot(potential, cell, state, wanted, rng))
             write_frames(path, structures)
-        results = self.labels._compute_all(read_frames(path))
+        results = self.labels.compute_all(read_frames(path))
         entry = self.state.rounds[-1]
         # a check whose calculations have failed is not passed: another round follows
         entry.check = deviation(potential, results) if len(results) > 1 else math.inf

@@ -90,7 +90,7 @@ def follows_atoms(observable: str) -> bool:
 
 def digests_of(file: LearnFile) -> dict[str, str]:
     """SHA-256 of each file of a function or model that an observable names."""
-    words = (x for name in file.settings.average._names for x in re.split("[:,=]", name))
+    words = (x for name in file.settings.average.names for x in re.split("[:,=]", name))
     paths = {x: file.place(os.path.expanduser(x)) for x in words if x.endswith((".py", ".pt"))}
     return {name: sha256_of(path) for name, path in paths.items() if path.is_file()}
 

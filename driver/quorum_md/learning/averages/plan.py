@@ -66,16 +66,16 @@ class Plan:
 def make_plan(file: LearnFile) -> Plan:
     """The cells of learn.toml; raises `QuorumError` if they or the observable cannot be used."""
     cell, dft, structure = read_cell(file), file.settings.dft, file.settings.structure
-    if file.settings.average._transition and (structure.formula or structure.phase == "melt"):
+    if file.settings.average.transition and (structure.formula or structure.phase == "melt"):
         key = "formula" if structure.formula else "phase"
-        problem = f"{key}: is not for a {file.settings.average._transition}; remove it"
+        problem = f"{key}: is not for a {file.settings.average.transition}; remove it"
         raise file.error("structure", problem)
     check_melt(file, "structure", cell)
-    if file.settings.transition._has_crystal:
+    if file.settings.transition.has_crystal:
         return _of_two_crystals(file, cell, read_cell(file, "transition"))
     cells, checked = _for_dft(file, cell, "dft")
     plain = sites_of(cell)
-    crystal, goal = large_cell(plain, structure.atoms or RUN_ATOMS), file.settings._goal
+    crystal, goal = large_cell(plain, structure.atoms or RUN_ATOMS), file.settings.goal
     barostat, alloy = "iso" if structure.phase == "melt" else barostat_of(crystal, cell), None
     if goal not in ("crystal", "alloy") and len(cells[0]) < _MELT_ATOMS:
         problem = f"atoms: got {dft.atoms}, but a melt needs cells of {_MELT_ATOMS} atoms or more"
@@ -91,7 +91,7 @@ def make_plan(file: LearnFile) -> Plan:
         return Plan(cell, cells, checked, crystal, {MELTING_POINT: MELTING_POINT}, barostat, None)
     if structure.formula:
         alloy, crystal = _alloy_in(file, cell, cells[0], crystal)
-    observables = {x: resolved_observable(file, x, crystal) for x in file.settings.average._names}
+    observables = {x: resolved_observable(file, x, crystal) for x in file.settings.average.names}
     return Plan(cell, cells, checked, crystal, observables, barostat, alloy)
 
 
@@ -127,7 +127,7 @@ def _for_dft(file: LearnFile, cell: Atoms, table: str) -> tuple[list[Atoms], Ato
 
 def _of_two_crystals(file: LearnFile, first: Atoms, second: Atoms) -> Plan:
     """The plan of a transition between two crystals."""
-    table, first_title = file.settings.transition, file._title_of("structure", "")
+    table, first_title = file.settings.transition, file.title_of("structure", "")
     given = f"file: {table.file}" if table.file else f"structure: {table.structure}"
     formulas = [cell.get_chemical_formula(empirical=True) for cell in (first, second)]
     if formulas[0] != formulas[1]:
@@ -225,7 +225,7 @@ def check_programs(file: LearnFile) -> None:
             "run", Problem("i-PI is not installed", "run `pip install 'quorum-md[ipi]'`", "engine")
         )
     check_engine_and_folder(file, run.engine == "lammps")
-    if run.engine == "lammps" and file.settings.average._transition:
+    if run.engine == "lammps" and file.settings.average.transition:
         check_mpi(file)
 
 

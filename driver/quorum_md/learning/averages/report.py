@@ -50,7 +50,7 @@ def numbers(file: LearnFile) -> dict[str, Any]:
     for kelvin in average.temperatures_K:
         values = [(value, dft) for value, dft, _ in compared if value.temperature_K == kelvin]
         inputs = {"temperature_K": kelvin, "pressure_GPa": average.pressure_GPa, "n_atoms": None}
-        if average._transition:  # the temperature is only a guess, and the box another
+        if average.transition:  # the temperature is only a guess, and the box another
             inputs["temperature_K"] = None
         else:
             inputs["n_atoms"] = len(make_plan(file).crystal)
@@ -92,7 +92,7 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     kelvins = ", ".join(f"{kelvin:g}" for kelvin in average.temperatures_K)
-    tell(f"{file.path}: {average._aim} at {kelvins} K")
+    tell(f"{file.path}: {average.aim} at {kelvins} K")
     tell(f"crystal: {_cell(plan)}; {plan.runs_in_words}")
     goal = goal_of(plan, folder)
     if plan.second:

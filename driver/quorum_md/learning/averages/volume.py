@@ -30,7 +30,7 @@ def relaxed(plan: Plan, folder: Folder, crystal: Atoms) -> Plan:
     with chdir(folder.file.root):
         allowed = min(
             allowed_strain(plan.observables[name], error, plan.crystal) or STRAIN_ALLOWED
-            for name, error in folder.file.settings.average._errors.items()
+            for name, error in folder.file.settings.average.errors.items()
         )
     check_cutoff(results, volume_A3, folder.labeller, allowed, not folder.rounds.rounds)
     folder.labeller.reject(False)
@@ -41,7 +41,7 @@ def scanned(crystal: Atoms, folder: Folder) -> tuple[float, list[Atoms]]:
     """The volume of lowest enthalpy of a perfect crystal in Å³, and the results around it."""
     pressure_eV_A3, factor = folder.file.settings.average.pressure_GPa / EV_A3_GPA, 1.0
     for _ in range(_MOST_SCALED):
-        results = folder.labels._compute_all([scaled(crystal, factor * (1 + x)) for x in STRAINS])
+        results = folder.labels.compute_all([scaled(crystal, factor * (1 + x)) for x in STRAINS])
         if len(results) < 3:
             raise NeedsPerson(
                 f"{folder.labels.folder}: {len(results)} of {len(STRAINS)} perfect crystals have "
@@ -76,7 +76,7 @@ def compare_shapes(cells: Sequence[Atoms], folder: Folder) -> int:
         return 0
     first = min(perfect, key=lambda atoms: abs(atoms.get_volume() - cells[0].get_volume()))
     factor = (first.get_volume() / cells[-1].get_volume()) ** (1 / 3)
-    for other in folder.labels._compute_all([scaled(cells[-1], factor)]):
+    for other in folder.labels.compute_all([scaled(cells[-1], factor)]):
         check_same_energy(first, other, folder.labeller, "k_points")
         folder.labeller.reject(False)
     return 1

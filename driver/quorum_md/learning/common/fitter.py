@@ -38,7 +38,7 @@ class Fitter:
     """The fits of one round."""
 
     file: InputFile[Any]  # with the tables committee and potential of a `DiagramFile`
-    fit_to: Callable[..., object]  # makes one fit, as `Loop._fit_to`
+    fit_to: Callable[..., object]  # makes one fit, as `Loop.fit_to`
     tell: Callable[[str], None]
     volume_A3: float  # per atom of the densest crystal
     may_have_charges: bool = False

@@ -34,19 +34,19 @@ class BaseLabels(ABC):
         executor: Executor | None,
         end: float,
         tell: Callable[[str], None] = warn,
-        _reference: Reference | None = None,
+        reference: Reference | None = None,
     ) -> None:
         self.file, self.executor, self.end = file, executor, end
-        dft, self._store = file.settings.dft, store.Store(file.folder)
-        self.folder = self._store.calculations
+        dft, self.store = file.settings.dft, store.Store(file.folder)
+        self.folder = self.store.calculations
         self.given = _earlier_results(file)
-        known = self._store.names
-        self._store.frames += [x for x in self.given if x.info[store.NAME] not in known]
-        structures, as_given = self._structures()
+        known = self.store.names
+        self.store.frames += [x for x in self.given if x.info[store.NAME] not in known]
+        structures, as_given = self.structures()
         named = (Path(file.path).name, *structures, dft.results)
-        self._labeller = Labeller(
-            _reference or make_reference(file, executor),
-            self._store,
+        self.labeller = Labeller(
+            reference or make_reference(file, executor),
+            self.store,
             Budget(dft.calculations, end),
             [file.place(name) for name in named if name],
             tell,
@@ -54,23 +54,23 @@ class BaseLabels(ABC):
         )
 
     @abstractmethod
-    def _structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
+    def structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
         """The files of structures that the run file names, and `as_input` of the `Labeller`."""
 
     @property
     def frames(self) -> list[Atoms]:
         """All structures with results, in the order of their calculation."""
-        return self._labeller.frames
+        return self.labeller.frames
 
     @property
     def n_failed(self) -> int:
         """Calculations without a result."""
-        return len(self._store.failures)
+        return len(self.store.failures)
 
     @property
     def n_done(self) -> int:
         """All calculations, with those that failed or were repeated for a comparison."""
-        return self._store.n_done
+        return self.store.n_done
 
     @property
     def n_left(self) -> int:
@@ -87,12 +87,12 @@ class BaseLabels(ABC):
 
     def _label(self, structures: Sequence[Atoms], extra: int, n_spare: int) -> list[Atoms]:
         with self._naming_run_file():
-            return self._labeller.label(structures, extra, n_spare)
+            return self.labeller.label(structures, extra, n_spare)
 
-    def _confirm(self) -> None:
+    def confirm(self) -> None:
         """Raise `QuorumError` unless the method is that of the stored results."""
         with self._naming_run_file():
-            self._labeller.confirm()
+            self.labeller.confirm()
 
     @contextmanager
     def _naming_run_file(self) -> Iterator[None]:
@@ -101,13 +101,13 @@ class BaseLabels(ABC):
         except OtherSettings as error:
             raise self.file.error("dft", f"{error} in [output]") from error
 
-    def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
+    def compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
         """Results of structures; raises `OutOfTime` if the budget ends before all are tried.
 
         Up to `n_spare` failed calculations are not repeated.
         """
         results = self._label(structures, 0, n_spare)
-        if self._labeller.missing(structures):
+        if self.labeller.missing(structures):
             raise OutOfTime
         return results
 
@@ -147,8 +147,8 @@ def fill(
         return atoms
 
     for sample, _ in samples:
-        sample.ordered_below_K = labels._labeller.reference.ordered_below_K
-    fill_samples([sample for sample, _ in samples], n, plan, prepare, labels._compute_all)
+        sample.ordered_below_K = labels.labeller.reference.ordered_below_K
+    fill_samples([sample for sample, _ in samples], n, plan, prepare, labels.compute_all)
 
 
 def lowest_enthalpy(results: Sequence[Atoms], pressure_eV_A3: float) -> tuple[float, bool]:

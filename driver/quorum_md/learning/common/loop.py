@@ -61,18 +61,18 @@ class FittingLoop(ABC):
         """True if nothing is left to do."""
 
     @abstractmethod
-    def _take_over(self) -> None:
+    def take_over(self) -> None:
         """Set aside what the folder has of another input."""
 
     @abstractmethod
-    def _begin(self) -> None:
+    def begin(self) -> None:
         """Make ready for steps."""
 
     @abstractmethod
-    def _step(self) -> list[str]:
+    def step(self) -> list[str]:
         """Do what is next, and return the lines on what it has found."""
 
-    def _leave(self) -> None:  # noqa: B027
+    def leave(self) -> None:  # noqa: B027
         """Write what is due however the loop ends."""
 
     def run(self) -> int:
@@ -87,29 +87,29 @@ class FittingLoop(ABC):
         """As `run`, but raises `NeedsPerson`."""
         code = MET
         try:
-            self._take_over()
+            self.take_over()
             if not self.is_done:
-                self._begin()
+                self.begin()
             while not self.is_done:
-                if lines := self._step():
+                if lines := self.step():
                     self.tell("\n".join(lines))
         except Submitted:
             raise
         except OutOfTime:
             code = STOPPED
         finally:
-            self._leave()
+            self.leave()
         return code
 
-    def _in_time(self) -> None:
+    def in_time(self) -> None:
         """Raise `OutOfTime` once the time limit has come."""
         if time.monotonic() > self.end:
             raise OutOfTime
 
-    def _rng(self, *numbers: int) -> Generator:
+    def rng(self, *numbers: int) -> Generator:
         return np.random.default_rng([self.file.settings.run.seed, *numbers])
 
-    def _fit_to(
+    def fit_to(
         self,
         training: Sequence[Atoms],
         held_out: Sequence[Atoms],
@@ -127,7 +127,7 @@ class FittingLoop(ABC):
         from ...models.density.fit import fit_potential
         from ...models.density.training import Training
 
-        self._in_time()
+        self.in_time()
         self.tell(f"  fitting {path.parent.name}/{path.name} to {len(training)} structures")
         with telling_warnings(self.tell, self._warned):
             result = fit_potential(
@@ -164,25 +164,25 @@ class Loop(FittingLoop):
         try:
             code = super().run_steps()
         finally:
-            self.labels._labeller.close()
+            self.labels.labeller.close()
         self._write_training_data()
         self.tell(self.sentence())
         return code
 
-    def _prepare(self, needs_lammps: bool) -> None:
+    def prepare(self, needs_lammps: bool) -> None:
         """Build the plugin, and compare earlier results with the settings of DFT."""
         if needs_lammps:
             build_plugin(self.tell)
         if self.labels.n_left > 0:  # new results will stand beside the earlier ones
             try:
                 name = f"results: {self.file.settings.dft.results}"
-                self.labels._labeller.confirm_earlier(self.labels.given, name)
+                self.labels.labeller.confirm_earlier(self.labels.given, name)
             except OtherSettings as error:
                 raise self.file.error("dft", str(error)) from error
 
     def _write_training_data(self) -> None:
         """Write the results that may be fitted together into a file, unless they are all."""
-        frames = self.labels._labeller.training_frames
+        frames = self.labels.labeller.training_frames
         if 0 < len(frames) < len(self.labels.frames):
             write_frames(self.file.folder / _TRAINING_DATA, frames)
 

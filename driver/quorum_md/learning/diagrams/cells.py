@@ -54,22 +54,22 @@ class DiagramLabels(BaseLabels):
     @cached_property
     def default_moments(self) -> DefaultMoments:
         """The results to which an earlier release gave magnetic moments by mistake."""
-        return DefaultMoments(self._labeller)
+        return DefaultMoments(self.labeller)
 
-    def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
+    def compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
         if not self.only_kept:
-            return super()._compute_all(structures, n_spare)
-        self._store.describe_former(structures)
+            return super().compute_all(structures, n_spare)
+        self.store.describe_former(structures)
         kept = {atoms.info[NAME]: atoms for atoms in map(self.default_moments.correct, self.frames)}
-        if {*self._labeller.missing(structures)} - kept.keys():
-            path = self._store.path
+        if {*self.labeller.missing(structures)} - kept.keys():
+            path = self.store.path
             raise QuorumError(f"{path}: lacks results that were there; put it back from a copy")
         return [kept[name] for name in map(name_of, structures) if name in kept]
 
-    def _structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
+    def structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
         settings = self.file.settings
         files = [*(x.file for x in settings.phases.values()), *settings.search.files]
-        return files, lambda atoms: self._labeller.reference.prepare(atoms, {})
+        return files, lambda atoms: self.labeller.reference.prepare(atoms, {})
 
 
 class Cells:

@@ -130,7 +130,7 @@ def submit_volumes(system: System, labels: BaseLabels) -> None:
 
     Only the results that these ask for are kept, and count for the budget.
     """
-    reference = labels._labeller.reference
+    reference = labels.labeller.reference
     structures = build_two_shapes(system, reference)
     for phase, _, cell in _list_crystals(system):
         is_given = (phase.table.file or phase.table.lattice_A) and not any(system.pressures_GPa)
@@ -138,17 +138,17 @@ def submit_volumes(system: System, labels: BaseLabels) -> None:
             structures.append(
                 prepare_static(reference, scaled(cell, _STEP**step), cell, phase.name)
             )
-    missing = labels._labeller.missing(structures)
+    missing = labels.labeller.missing(structures)
     if reference.is_queued and len(missing) <= labels.n_left:
         wanted = [atoms for atoms in structures if name_of(atoms) in missing]
-        labels._labeller.calculate_aside(wanted, N_ATTEMPTS - 1)
+        labels.labeller.calculate_aside(wanted, N_ATTEMPTS - 1)
 
 
 def check_shapes(system: System, labels: BaseLabels) -> None:
     """Raise `NeedsPerson` if a crystal has another energy in a cell of twice the length."""
-    results = labels._compute_all(build_two_shapes(system, labels._labeller.reference))
+    results = labels.compute_all(build_two_shapes(system, labels.labeller.reference))
     if len(results) == 2:
-        check_same_energy(results[0], results[1], labels._labeller, "k_length_A")
+        check_same_energy(results[0], results[1], labels.labeller, "k_length_A")
 
 
 def build_two_shapes(system: System, reference: Reference) -> list[Atoms]:
@@ -185,7 +185,7 @@ def _static(
     for pressure_GPa in system.pressures_GPa:
         volumes_A3.append(_walk(cell, phase.name, pressure_GPa, results, labels))
     near = sorted(results.values(), key=lambda x: abs(np.log(x.get_volume() / volumes_A3[0])))[:5]
-    check_cutoff(near, volumes_A3[0], labels._labeller)
+    check_cutoff(near, volumes_A3[0], labels.labeller)
     offsets_A3 = [x.get_volume() - volumes_A3[0] for x in near]
     curvature = 2 * np.polyfit(offsets_A3, [x.get_potential_energy() for x in near], 2)[0]
     cell = with_volume(cell, volumes_A3[0] / len(cell), is_melt=False)
@@ -205,13 +205,13 @@ def _walk(
 
     `results` has those of each power of `_STEP` that has been calculated.
     """
-    reference = labels._labeller.reference
+    reference = labels.labeller.reference
     pressure_eV_A3 = pressure_GPa / EV_A3_GPA
     lowest = 0
 
     def calculate(steps: Sequence[int]) -> None:
         wanted = [prepare_static(reference, scaled(cell, _STEP**k), cell, name) for k in steps]
-        if len(found := labels._compute_all(wanted)) < len(wanted):
+        if len(found := labels.compute_all(wanted)) < len(wanted):
             raise NeedsPerson(
                 f"{labels.folder}: a perfect crystal of {name} has no result; fix what failed.txt "
                 "says, remove that folder, and start again"
@@ -234,6 +234,6 @@ def _walk(
             reject_results(
                 f"DFT gives {name} no volume of lowest energy up to lengths of "
                 f"{_STEP**lowest - 1:+.0%}; check the cell and its units, or give lattice_A",
-                labels._labeller,
+                labels.labeller,
             )
     return lowest_enthalpy([results[k] for k in steps], pressure_eV_A3)[0]

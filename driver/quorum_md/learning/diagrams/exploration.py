@@ -78,7 +78,7 @@ class _Explorer(DiagramLoop):
 class ExploredLoop(DiagramLoop):
     """The loop for a phases.toml with `start` in [dft]."""
 
-    _FIRST_WITH_RUNS = 1
+    FIRST_WITH_RUNS = 1
     _estimates: tuple[int, list[Atoms]] = 0, []  # after so many results of the reference
 
     @cached_property
@@ -92,7 +92,7 @@ class ExploredLoop(DiagramLoop):
     def statics(self) -> list[Static]:
         """The perfect crystals at the volumes of the cheap model."""
         self.explorer.labels.only_kept = self.labels.only_kept
-        with closing(self.explorer.labels._labeller):
+        with closing(self.explorer.labels.labeller):
             return self.explorer.statics
 
     def count_calculations(self) -> tuple[int, int, int]:
@@ -100,7 +100,7 @@ class ExploredLoop(DiagramLoop):
         n_small -= sum(map(n_first_of, self.system.phases))
         return _N_PERFECT + len(self._list_ranked()), n_small, n_finer
 
-    def _find_volumes(self) -> None:
+    def find_volumes(self) -> None:
         self.explorer.file.folder.mkdir(exist_ok=True)
         if not self.explorer.is_done:
             verb = "resumes its exploration" if self.explorer.state.rounds else "explores first"
@@ -113,11 +113,11 @@ class ExploredLoop(DiagramLoop):
 
     # --- The first batch --------------------------------------------------------------------------
 
-    def _wanted(self, number: int) -> list[Atoms]:
+    def wanted(self, number: int) -> list[Atoms]:
         if number > 1:
-            return super()._wanted(number)
+            return super().wanted(number)
         frames = (x for phase in self.system.phases for x in self._choose_frames(phase))
-        return [*self._build_near_structures(), *frames]
+        return [*self.build_near_structures(), *frames]
 
     def _choose_frames(self, phase: Phase) -> list[Atoms]:
         """Return frames of the cheap model's newest runs of a phase, across its compositions."""
@@ -126,7 +126,7 @@ class ExploredLoop(DiagramLoop):
         frames: list[Atoms] = []
         for number in range(len(self.explorer.state.rounds), 1, -1):
             if len(frames) < n_wanted:
-                wanted = self.explorer._wanted_in(number)
+                wanted = self.explorer.wanted_in(number)
                 frames += [x for x in wanted if x.info["config_type"] == name]
         places = np.linspace(0, len(frames) - 1, min(n_wanted, len(frames))).round().astype(int)
         cells = self.cells()
@@ -136,20 +136,20 @@ class ExploredLoop(DiagramLoop):
             atoms.info["held_out"] = number % _HELD_OUT == 1
         return chosen
 
-    def _label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
+    def label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
         if number > 1:
-            super()._label_round(number, wanted, n_spare)
+            super().label_round(number, wanted, n_spare)
             return
         scan = build_volume_scan(self.system, self.statics, self.reference)
         crystals = [*map(self._prepare_crystal, self._list_ranked())]
         perfect = [*build_two_shapes(self.system, self.reference), *scan, *crystals]
         if self.reference.is_queued:
-            super()._label_round(number, [*perfect, *wanted], n_spare)
+            super().label_round(number, [*perfect, *wanted], n_spare)
         check_shapes(self.system, self.labels)
         volume_A3 = scan[len(scan) // 2].get_volume()
-        check_cutoff(self.labels._compute_all(scan), volume_A3, self.labels._labeller)
+        check_cutoff(self.labels.compute_all(scan), volume_A3, self.labels.labeller)
         self._check_ranking(crystals)
-        super()._label_round(number, wanted, n_spare)
+        super().label_round(number, wanted, n_spare)
 
     def _list_ranked(self) -> list[Relaxed]:
         """Return the crystals of the search that the reference computes; none if all are phases."""
@@ -165,7 +165,7 @@ class ExploredLoop(DiagramLoop):
     def _check_ranking(self, cells: list[Atoms]) -> None:
         """Raise `NeedsPerson` if the reference puts a crystal near the hull that is no phase."""
         crystals = self._list_ranked()
-        results = {x.info[NAME]: x for x in self.labels._compute_all(cells)}
+        results = {x.info[NAME]: x for x in self.labels.compute_all(cells)}
         heights_eV = []
         for crystal, cell in zip(crystals, cells, strict=True):
             if (result := results.get(name_of(cell))) is None:
@@ -195,18 +195,18 @@ class ExploredLoop(DiagramLoop):
 
     # --- The fits ---------------------------------------------------------------------------------
 
-    def _frames(self) -> list[Atoms]:
+    def frames(self) -> list[Atoms]:
         """The results of the reference, and its estimates for the cheap model's structures."""
-        own = super()._frames()
+        own = super().frames()
         if self._estimates[0] != len(own):
             self._estimates = len(own), self._estimate_results(own)
         return [*own, *self._estimates[1]]
 
     def _estimate_results(self, own: list[Atoms]) -> list[Atoms]:
-        cheap = {x.info[NAME]: x for x in self.explorer._frames()}
+        cheap = {x.info[NAME]: x for x in self.explorer.frames()}
         fitted = [x for x in own if not is_held_out(x)]
         lacking = [x for x in fitted if x.info[NAME] not in cheap]
-        with closing(self.explorer.labels._labeller) as labeller:
+        with closing(self.explorer.labels.labeller) as labeller:
             further = labeller.calculate_aside([*map(bare, lacking)], N_ATTEMPTS)
         both = cheap | {x.info[NAME]: y for x, y in zip(lacking, further, strict=True)}
         fitted = [x for x in fitted if isinstance(both[x.info[NAME]], Atoms)]
@@ -215,14 +215,14 @@ class ExploredLoop(DiagramLoop):
             cheap.pop(atoms.info[NAME], None)
         return transfer.estimate_all([*cheap.values()], is_first_fit=not self.state.rounds)
 
-    def _make_fitter(self) -> Fitter:
-        return replace(super()._make_fitter(), is_explored=True)
+    def make_fitter(self) -> Fitter:
+        return replace(super().make_fitter(), is_explored=True)
 
-    def _is_ready(self, entry: Round) -> bool:
+    def is_ready(self, entry: Round) -> bool:
         if self.state.rounds:
-            return super()._is_ready(entry)
+            return super().is_ready(entry)
         is_close = all(x.force_part <= MOST_DISTANCE for x in entry.fits.values())
-        return is_close and self._has_sound_runs(entry)
+        return is_close and self.has_sound_runs(entry)
 
 
 # --------------------------------------------------------------------------------------------------

@@ -105,7 +105,7 @@ class TeacherTable:
         at_most("single_points", self.single_points, checks.SINGLE_POINTS)
 
     @property
-    def _budget(self) -> int:
+    def budget(self) -> int:
         """The allowed calculations, which `with_phases` fills in if they are not given."""
         assert self.calculations is not None
         return self.calculations
@@ -153,9 +153,9 @@ def read_diagram(path: str) -> DiagramFile:
             key = "vacancy" if phase.vacancy else "order"
             raise file.error("phases", f"{name}: {key}: is not verified against [dft]; {advice}")
     if settings.dft.command:
-        file._warn_if_given("dft", ("python",), "it is for a calculator")
+        file.warn_if_given("dft", ("python",), "it is for a calculator")
     if not settings.dft.start:
-        file._warn_if_given("dft", ("start_python",), "there is no start")
+        file.warn_if_given("dft", ("start_python",), "there is no start")
     if not settings.search.formula:
         system_for(file)
     return file

@@ -106,7 +106,7 @@ _AFTER_FAILURES = "try another seed in [run], or a longer cutoff_A in [committee
 class DiagramLoop(Loop):
     """The loop for a phases.toml whose phases are all known."""
 
-    _FIRST_WITH_RUNS = 2  # the first round whose structures are frames of runs
+    FIRST_WITH_RUNS = 2  # the first round whose structures are frames of runs
 
     def __init__(
         self,
@@ -138,7 +138,7 @@ class DiagramLoop(Loop):
     @property
     def reference(self) -> Reference:
         """The reference method, with the magnetic moments of the phases."""
-        return self.labels._labeller.reference
+        return self.labels.labeller.reference
 
     @property
     def method(self) -> str:
@@ -154,15 +154,15 @@ class DiagramLoop(Loop):
         """The exit code of a loop that has ended: 1 if it lacks something that was asked for."""
         return int(bool(self.state.last.problem))
 
-    def _take_over(self) -> None:
-        is_rejected = self.labels._labeller.replaces_rejected()
+    def take_over(self) -> None:
+        is_rejected = self.labels.labeller.replaces_rejected()
         # other k-points or moments are allowed while only perfect crystals have results
         if is_rejected or (find_changed_dft(self.file) and self.labels.frames):
-            kept = [self.labels._store.path, self.labels.folder]
+            kept = [self.labels.store.path, self.labels.folder]
             former = set_aside(self.file.folder, kept, self.state.path)
             self.tell(f"the input has changed: the results so far are now in {former}")
             self._labels = self._open_labels(self.reference)
-        self.labels._confirm()
+        self.labels.confirm()
         if difference := self.labels.default_moments.adopt():
             self._set_aside_default_moments(difference)
         self.labels.compute([])
@@ -177,7 +177,7 @@ class DiagramLoop(Loop):
         if any(moments.correct(x) is not x for x in self.labels.given):
             advice = "remove the structures that have them, or give them as magnetic_moments"
             raise self.file.error("dft", f"results: {difference}; {advice}")
-        store = self.labels._store
+        store = self.labels.store
         former = self.state.discard([self.file.folder / x for x in (CSV_NAME, TDB_NAME)])
         write_frames(former / store.path.name, moments.affected)
         self.tell(
@@ -205,7 +205,7 @@ class DiagramLoop(Loop):
             return []
         warnings = list_box_warnings(self.system)
         n_needed = self.n_usual + (self.labels.n_done if self.state.changes else 0)
-        if self.settings.dft._budget < n_needed:
+        if self.settings.dft.budget < n_needed:
             advice = f"give calculations = {n_needed} or more in [dft]"
             warnings.append(f"warning: the budget is probably too small; {advice}")
         return warnings
@@ -243,20 +243,20 @@ class DiagramLoop(Loop):
             self.system, self.reference, self.statics, n_atoms or dft.atoms or self.state.n_atoms
         )
 
-    def _begin(self) -> None:
-        self._prepare(needs_lammps=True)
+    def begin(self) -> None:
+        self.prepare(needs_lammps=True)
         for sentence in self.describe_reference():
             self.tell(sentence)
-        self._find_volumes()
+        self.find_volumes()
         guesses_K = [guess_of_melting_K(x.bulk_energy_eV) for x in self.statics]
         kelvin = round(float(np.mean(self.settings.state.temperatures_K or guesses_K)), -1)
-        self.labels._labeller.reference = replace(
+        self.labels.labeller.reference = replace(
             self.reference, electronic_temperature_K=max(LEAST_TRAINING_K, kelvin)
         )
         if not self.state.n_atoms:
             self._choose_size()
 
-    def _find_volumes(self) -> None:
+    def find_volumes(self) -> None:
         """Begin the calculations of the `statics`, unless they have ended."""
         if not self.state.n_atoms:
             names = ", ".join(self.settings.phases)
@@ -271,7 +271,7 @@ class DiagramLoop(Loop):
         """
         results = []
         if not (self.reference.is_queued and self.reference.k_length_A):
-            results = self.labels._compute_all(self._build_near_structures())
+            results = self.labels.compute_all(self.build_near_structures())
         n_atoms, seconds = atoms_by_time(results, self.labels)
         self.state.n_atoms = n_atoms
         self.state.is_quick = n_atoms > USUAL_ATOMS
@@ -283,10 +283,10 @@ class DiagramLoop(Loop):
                 f"the cells have {' or '.join(map(str, sizes))}"
             )
 
-    def _build_near_structures(self) -> list[Atoms]:
-        return self.cells(self.settings.dft.atoms or USUAL_ATOMS).near_structures(self._rng(0))
+    def build_near_structures(self) -> list[Atoms]:
+        return self.cells(self.settings.dft.atoms or USUAL_ATOMS).near_structures(self.rng(0))
 
-    def _step(self) -> list[str]:
+    def step(self) -> list[str]:
         state = self.state
         if state.rounds and state.last.stage == READY:
             self._diagram(state.last, len(state.rounds))
@@ -301,17 +301,17 @@ class DiagramLoop(Loop):
 
     # --- A round ----------------------------------------------------------------------------------
 
-    def _frames(self) -> list[Atoms]:
+    def frames(self) -> list[Atoms]:
         """The results that a committee of these elements may learn from."""
         elements = {*self.system.file.settings.potential.elements}
         return [
             x
-            for x in self.labels._labeller.training_frames
+            for x in self.labels.labeller.training_frames
             if {*x.symbols} <= elements and not x.info.get("config_type", "").endswith(PERFECT)
         ]
 
     def _short_runs(self, number: int, potential: Potential) -> ShortRuns:
-        frames, model = self._frames(), model_of(self.file.folder, number)
+        frames, model = self.frames(), model_of(self.file.folder, number)
         usual = [
             x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
         ]
@@ -320,21 +320,21 @@ class DiagramLoop(Loop):
         for earlier in range(1, number + 1):
             cells.widened |= read_widened_fractions(model_of(self.file.folder, earlier).parent)
         n_ranks = settle_ranks(self.settings.run.ranks, self.tell)
-        return ShortRuns(cells, model, *limits, n_ranks, self._in_time)
+        return ShortRuns(cells, model, *limits, n_ranks, self.in_time)
 
-    def _wanted(self, number: int) -> list[Atoms]:
+    def wanted(self, number: int) -> list[Atoms]:
         """The new structures of a round. After a verification costly DFT has given enough,
         unless those single points have another electronic temperature than the training data."""
-        state, rng = self.state, self._rng(number)
+        state, rng = self.state, self.rng(number)
         if number == 1:
-            near = [] if self._frames() else self._build_near_structures()
+            near = [] if self.frames() else self.build_near_structures()
             return [*near, *self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
         if state.last.n_points and not state.is_quick and self._fits_single_points:
             return []
         range_K = self._choose_range_of_runs_K(state.last)
         self.tell("  short runs of small cells from {:.0f} to {:.0f} K".format(*range_K))
         runs = self._short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
-        structures = runs.structures(range_K, self._frames(), state.is_quick, rng)
+        structures = runs.structures(range_K, self.frames(), state.is_quick, rng)
         for atoms in structures:
             atoms.info["round"] = number
         has_failed = state.last.has_diagram and not state.last.n_points
@@ -349,9 +349,9 @@ class DiagramLoop(Loop):
     @property
     def _fits_single_points(self) -> bool:
         """False if the single points of a verification have their own electronic temperature."""
-        return not self.labels._labeller.follows_electronic_temperature
+        return not self.labels.labeller.follows_electronic_temperature
 
-    def _wanted_in(self, number: int) -> list[Atoms]:
+    def wanted_in(self, number: int) -> list[Atoms]:
         """The structures that a round has asked for."""
         path = model_of(self.file.folder, number).with_name(WANTED)
         frames = read_frames(path) if path.stat().st_size else []
@@ -365,33 +365,33 @@ class DiagramLoop(Loop):
                 raise OutOfTime
             with writing(model.parent, CONTINUE):
                 model.parent.mkdir(exist_ok=True)
-            write_frames(path, self._wanted(number))
-        wanted = self._wanted_in(number)
+            write_frames(path, self.wanted(number))
+        wanted = self.wanted_in(number)
         n_spare = int(_SPARE_PART * len(wanted)) if self.reference.is_queued else 0
-        self._label_round(number, wanted, n_spare)
-        potential = self._make_fitter().fit_round(number, self._frames())
+        self.label_round(number, wanted, n_spare)
+        potential = self.make_fitter().fit_round(number, self.frames())
         guesses_K, range_K = self._temperatures(number, potential)
         n_halted = sum(x.info["config_type"].endswith(HALTED) for x in wanted)
         halted_part = 2 * n_halted / max(len(wanted) + n_halted, 1)
-        held_out = [x for x in self._frames() if judges(x, number)]
+        held_out = [x for x in self.frames() if judges(x, number)]
         fits = fits_of(potential, held_out, [*self.settings.phases])
         entry = Round(self.labels.n_done, range_K, guesses_K, fits, halted_part)
         entry.found_K = state.last.found_K if state.rounds else []
         entry.check_atoms = state.last.check_atoms if state.rounds else 0
-        entry.stage = READY if self._is_ready(entry) else NEEDS_DATA
+        entry.stage = READY if self.is_ready(entry) else NEEDS_DATA
         return entry
 
-    def _label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
+    def label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
         """Calculate the structures of a round, of which `n_spare` may be lost."""
-        if self.labels._labeller.missing(wanted):
+        if self.labels.labeller.missing(wanted):
             self.tell(f"  DFT of {len(wanted)} structures")
-        self.labels._compute_all(wanted, n_spare)
+        self.labels.compute_all(wanted, n_spare)
 
-    def _make_fitter(self) -> Fitter:
+    def make_fitter(self) -> Fitter:
         """Return the fitter of the next round."""
         return Fitter(
             self.file,
-            self._fit_to,
+            self.fit_to,
             self.tell,
             volume_A3=min(x.volumes_A3[0] for x in self.statics),
             may_have_charges=self._may_have_charges,
@@ -415,7 +415,7 @@ class DiagramLoop(Loop):
             return rounds[-1].guesses_K, [*map(float, own_K)]
         before_K = rounds[-1].guesses_K if rounds else []
         runs = self._short_runs(number, potential)
-        guesses_K = runs.melting_guesses_K(before_K, self._rng(number, 1))
+        guesses_K = runs.melting_guesses_K(before_K, self.rng(number, 1))
         highest_K: dict[float, float] = {}  # of the crystals of each composition
         for static, kelvin in zip(self.statics, guesses_K, strict=True):
             if not static.phase.has_swaps_at(static.fraction):
@@ -425,7 +425,7 @@ class DiagramLoop(Loop):
             return guesses_K, [*map(nearest_rung_K, np.multiply(ends_K, _OF_BINARY))]
         return guesses_K, [float(f"{kelvin:.3g}") for kelvin in np.multiply(ends_K, _AROUND)]
 
-    def _is_ready(self, entry: Round) -> bool:
+    def is_ready(self, entry: Round) -> bool:
         """True if the errors of a new round are small, or if further data will not lower them."""
         rounds, phases = self.state.rounds, self.system.phases
         if not rounds:
@@ -442,12 +442,12 @@ class DiagramLoop(Loop):
             return False
         if rounds[-1].n_points:
             return True
-        if not (self._has_sound_runs(entry) and self._has_data_in_range(entry)):
+        if not (self.has_sound_runs(entry) and self._has_data_in_range(entry)):
             return False
         now, before = excess_of(entry.fits), excess_of(rounds[-1].fits)
         return now <= 1 or (entry.fits.keys() == rounds[-1].fits.keys() and now > GAIN * before)
 
-    def _has_sound_runs(self, entry: Round) -> bool:
+    def has_sound_runs(self, entry: Round) -> bool:
         """Return whether few short runs of a round were halted, and each melt has frames."""
         melts = {x.name for x in self.system.phases if x.is_melt}
         return entry.halted_part <= _HALTED_PART and melts <= {*entry.fits}
@@ -458,7 +458,7 @@ class DiagramLoop(Loop):
         ratios = (
             np.divide(range_K, self._choose_range_of_runs_K(before))
             for before, after in pairwise([*self.state.rounds, entry])
-            if self._has_sound_runs(after)
+            if self.has_sound_runs(after)
         )
         return any(np.abs(np.log(x)).max() < np.log(_MOST_MOVED) for x in ratios)
 
@@ -556,7 +556,7 @@ class DiagramLoop(Loop):
             goals = goals_of(self.file, verified.diagram)
             if (fault := verified.fault_of_fit(goals)) or not verified.excess(goals) > 1:
                 return verified, fault
-            n_most = (dft._budget - entry.n_calculations) // verified.n_cells
+            n_most = (dft.budget - entry.n_calculations) // verified.n_cells
             n_most -= plan.count_extra(bool(dft.k_length_A))
             has_larger = entry.check_atoms < self._cell_sizes[-1]
             is_possible = {
@@ -611,13 +611,13 @@ class DiagramLoop(Loop):
     ) -> VerifiedDiagram:
         """The diagram of a round with its small cells, which are run unless they are there."""
         place = model_of(self.file.folder, number).resolve().with_name(f"verify-{n_atoms}")
-        frames = [x for k in range(self._FIRST_WITH_RUNS, number + 1) for x in self._wanted_in(k)]
+        frames = [x for k in range(self.FIRST_WITH_RUNS, number + 1) for x in self.wanted_in(k)]
         verified = VerifiedDiagram(
             diagram,
             self.cells(n_atoms),
             frames,
             place,
-            lambda _: self._in_time(),
+            lambda _: self.in_time(),
             self.method,
             self.system.measurements,
             runs_supercells=not self.labels.only_kept,

@@ -201,7 +201,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         f"budget: {loop.labels.n_done} of {dft.calculations} calculations are done; a diagram "
         f"takes about {loop.n_usual} in all if its first committees are good enough"
     )
-    return 0 if loop.is_done or dft._budget >= loop.n_usual else STOPPED
+    return 0 if loop.is_done or dft.budget >= loop.n_usual else STOPPED
 
 
 def _outdated(loop: DiagramLoop) -> list[str]:
@@ -213,7 +213,7 @@ def _outdated(loop: DiagramLoop) -> list[str]:
         if former := loop.state.find_former():
             sentence += f", and brings back those of {former}"
         sentences.append(sentence)
-    if loop.labels.frames and (changes := loop.labels._labeller.changes()):
+    if loop.labels.frames and (changes := loop.labels.labeller.changes()):
         fact = f"{few(changes)}: has changed since the DFT results"
         sentences.append(
             f"{fact}; the next start compares one, and may refuse it; --analyse does not"
@@ -321,6 +321,6 @@ def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
         "model": str(model_of(loop.file.folder, loop.state.n_verified)),
         "reference": loop.reference.name,
         "start": loop.explorer.method if isinstance(loop, ExploredLoop) else None,
-        "cells": verified.verification._cells,
+        "cells": verified.verification.cells,
         "candidates": loop.search.numbers(),
     }

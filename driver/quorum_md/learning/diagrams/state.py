@@ -88,7 +88,7 @@ class DiagramRounds:
     """The rounds of a folder, as far as they belong to the input. Only `take_over` moves files."""
 
     def __init__(self, file: DiagramFile, system: System) -> None:
-        self.file, self.path, self._inputs = file, file.folder / FILE, _inputs(file, system)
+        self.file, self.path, self.inputs = file, file.folder / FILE, _inputs(file, system)
         if (file.folder / ROUNDS).exists():
             problem = Problem("has the rounds of a learn.toml", "give another", "folder")
             raise file.error("output", problem)
@@ -105,8 +105,8 @@ class DiagramRounds:
             raise QuorumError(f"{self.path}: is damaged; {_ADVICE}") from error
 
     def _read(self, stored: dict[str, Any]) -> None:
-        keys = self._inputs | stored["inputs"]
-        self._changed = [key for key in keys if stored["inputs"].get(key) != self._inputs.get(key)]
+        keys = self.inputs | stored["inputs"]
+        self._changed = [key for key in keys if stored["inputs"].get(key) != self.inputs.get(key)]
         self._version = read_json(self.path, _ADVICE).get("version", 0)
         self.n_atoms, self.is_quick = stored["n_atoms"], stored["is_quick"]
         for entry in () if self._changed else stored["rounds"]:
@@ -194,14 +194,14 @@ class DiagramRounds:
     def find_former(self) -> Path | None:
         """Return the newest folder whose rounds were set aside and have the present input."""
         for path in sorted(self.file.folder.glob(f"former-*/{FILE}"), reverse=True):
-            is_same = FORMAT.read(path, _ADVICE).get("inputs") == self._inputs
+            is_same = FORMAT.read(path, _ADVICE).get("inputs") == self.inputs
             if is_same and any(path.parent.glob("round-*")):
                 return path.parent
         return None
 
     def save(self) -> None:
         """Write diagram.json."""
-        content = {"inputs": self._inputs, "dft": _of_dft(self.file), "n_atoms": self.n_atoms}
+        content = {"inputs": self.inputs, "dft": _of_dft(self.file), "n_atoms": self.n_atoms}
         content |= {"is_quick": self.is_quick, "rounds": [*map(asdict, self.rounds)]}
         write_json(self.path, FORMAT.stamped(content))
 

@@ -26,7 +26,7 @@ def choose_step(result: Verified, goal: float, possible: Collection[Step]) -> St
     """
     variances = {Step.RUNS: result.of_model.sampling_error**2}
     variances[Step.POINTS] = result.single_point_error**2 * (Step.POINTS in possible)
-    variances[Step.CELLS] = result._cell_error**2 * (Step.CELLS in possible)
+    variances[Step.CELLS] = result.cell_error**2 * (Step.CELLS in possible)
     lasting = np.nan_to_num(result.k_point_error) ** 2
     variances[Step.FIT] = result.sampling_error**2 - lasting - sum(variances.values())
     if Step.RUNS not in possible:

@@ -92,7 +92,7 @@ class VerifiedDiagram:
     def corrected(self) -> Equilibria:
         """The diagram at the level of DFT, from which all `results` are taken."""
         assert self.verification.diagram is not None
-        return self.verification.diagram._equilibria
+        return self.verification.diagram.equilibria
 
     @cached_property
     def compared(self) -> Equilibria:

@@ -54,7 +54,7 @@ def describe_outcome(state: DiagramRounds, n_done: int, n_usual: int, method: st
             else f"reached: the diagram is verified against {method}"
         )
         return f"{outcome}\nThe committee is {model}, after {n_done} DFT calculations."
-    if n_done >= (most := file.settings.dft._budget):
+    if n_done >= (most := file.settings.dft.budget):
         spent = f"all {most} DFT calculations are spent"
         if n_done > most:
             spent = f"{n_done} DFT calculations are done, and the budget is {most}"

@@ -39,8 +39,8 @@ if __name__ == "__main__":
             "phases",
             False,
             _work,
-            _keeps_gpus=names_one_gpu(sys.argv[1]),
-            _has_script=not has_only_model(sys.argv[1]),
+            keeps_gpus=names_one_gpu(sys.argv[1]),
+            has_script=not has_only_model(sys.argv[1]),
         )
     except QuorumError as error:
         _tell(f"error: {error}")

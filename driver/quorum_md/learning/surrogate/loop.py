@@ -92,7 +92,7 @@ class SurrogateLoop(FittingLoop):
     def is_done(self) -> bool:
         return self._has_ended
 
-    def _take_over(self) -> None:
+    def take_over(self) -> None:
         file = self._input
         self._system, self._potential, self._facts = checked(
             self._runner, file, read_choices(file.folder), self._world
@@ -119,13 +119,13 @@ class SurrogateLoop(FittingLoop):
         phases = *self._system.phases, *self._system.candidates
         self.rounds.fault = self.rounds.find_fault([phase.name for phase in phases])
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
         self._on_first(lambda: build_plugin(self.tell))
 
-    def _leave(self) -> None:
+    def leave(self) -> None:
         self._locks.close()
 
-    def _step(self) -> list[str]:
+    def step(self) -> list[str]:
         if self.rounds.fault or not self.rounds.n_fitted:
             self._label()
             self._on_first(self._fit_round)
@@ -148,7 +148,7 @@ class SurrogateLoop(FittingLoop):
         if self._stop.due(self._world, 0.0):
             raise OutOfTime
 
-    def _in_time(self) -> None:
+    def in_time(self) -> None:
         if self._stop.due(self._alone, 0.0):
             raise OutOfTime
 
@@ -166,7 +166,7 @@ class SurrogateLoop(FittingLoop):
         frames = [atoms for path in paths for atoms in read_frames(path)]
         fitter = Fitter(
             self.file,
-            partial(self._fit_to, last_layer=True, threads=1),
+            partial(self.fit_to, last_layer=True, threads=1),
             self.tell,
             volume_A3=min(facts["volume_at_rest_A3"] for facts in self._facts.values()),
             may_have_charges=rounds.may_have_charges,
@@ -201,7 +201,7 @@ class SurrogateLoop(FittingLoop):
             team = Team(self._world, runner, self._stop)
 
             def lead() -> SurrogateRounds:
-                sampler = Sampler(team, runner, self._rng(number))
+                sampler = Sampler(team, runner, self.rng(number))
                 self._sample(sampler, system, earlier)
                 self._keep_labels(sampler, system, path)
                 return self.rounds

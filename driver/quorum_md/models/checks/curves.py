@@ -124,7 +124,7 @@ class Curves:
     def _in_box(self, elements: Sequence[str], distance_A: float = 0.0) -> Atoms:
         """One or two atoms beyond the reach of their images; some models need a periodic cell."""
         positions = [[0.0, 0.0, k * distance_A] for k in range(len(elements))]
-        is_periodic = self.potential._charges_e is None  # charges would feel their images
+        is_periodic = self.potential.charges_e is None  # charges would feel their images
         return Atoms(elements, positions, cell=[2.2 * self._reach_A] * 3, pbc=is_periodic)
 
     def free_eV(self, elements: Sequence[str]) -> float:

@@ -44,7 +44,7 @@ class TrainingStructure:
     first: Integers  # (E,) atoms of an edge
     second: Integers
     vectors_A: Array  # (E, 3) from the first to the second atom
-    _label_weights: tuple[float, float, float] = (1.0, 1.0, 1.0)  # of energy, forces and virial
+    label_weights: tuple[float, float, float] = (1.0, 1.0, 1.0)  # of energy, forces and virial
 
 
 def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
@@ -186,7 +186,7 @@ class TrainingBatch:
     ):
         chosen = [structures[k] for k in indices]
         self.indices = list(indices)
-        self._cutoff_A = cutoff_A
+        self.cutoff_A = cutoff_A
         counts = [len(s.species) for s in chosen]
         starts = np.cumsum([0, *counts]).tolist()
         species = np.concatenate([s.species for s in chosen])
@@ -197,10 +197,10 @@ class TrainingBatch:
             return torch.as_tensor(np.asarray(values), dtype=dtype)
 
         # (E, 3) from a centre to its neighbours, edges sorted by centre
-        self._vectors = column(np.concatenate([s.vectors_A for s in chosen]))
-        self._first, self._second = torch.as_tensor(first), torch.as_tensor(second)
-        self._neighbor = torch.as_tensor(species[second])  # elements of the neighbours
-        self._starts = torch.as_tensor(np.searchsorted(first, np.arange(len(species) + 1)))
+        self.vectors = column(np.concatenate([s.vectors_A for s in chosen]))
+        self.first, self.second = torch.as_tensor(first), torch.as_tensor(second)
+        self.neighbor = torch.as_tensor(species[second])  # elements of the neighbours
+        self.starts = torch.as_tensor(np.searchsorted(first, np.arange(len(species) + 1)))
         self.centers = torch.as_tensor(species)
         self.owner = torch.as_tensor(np.repeat(np.arange(len(chosen)), counts))
         self.n_atoms = column(counts)
@@ -214,13 +214,13 @@ class TrainingBatch:
         self.has_virial = column(np.isfinite(virial).all(axis=1))
         self.virial = column(np.nan_to_num(virial))
         self.weight = column(weights[list(indices)])
-        self.label_weights = column([s._label_weights for s in chosen]).T.contiguous()
+        self.label_weights = column([s.label_weights for s in chosen]).T.contiguous()
 
-    def _structure(self, place: int) -> TrainingStructure:
+    def structure(self, place: int) -> TrainingStructure:
         """One of its structures; labels that it lacks are 0."""
         first, end = np.searchsorted(self.owner.numpy(), [place, place + 1])
-        edges = slice(self._starts[first], self._starts[end])
-        i, j, vectors_A = (x[edges].numpy() for x in (self._first, self._second, self._vectors))
+        edges = slice(self.starts[first], self.starts[end])
+        i, j, vectors_A = (x[edges].numpy() for x in (self.first, self.second, self.vectors))
         forces_eV_A = self.forces.T[first:end].numpy()
         labels = float(self.energy[place]), forces_eV_A, self.virial[place].numpy()
         species = self.centers[first:end].numpy()
@@ -229,7 +229,7 @@ class TrainingBatch:
     def density(self, net: DensityNet) -> torch.Tensor:
         """Neighbour density (16, N, A·n) of the atoms, with the embedding of a network."""
         if torch.is_grad_enabled() or not has_kernel():
-            return self._density(net, self._vectors)
+            return self._density(net, self.vectors)
         shape = 16, len(self.centers), net.embedding.shape[1] * net.n_radial
         density = net.embedding.new_empty(shape)
         self.call(net.embedding, net.n_radial, density=density)
@@ -237,36 +237,34 @@ class TrainingBatch:
 
     def edges(self, net: DensityNet, slope: torch.Tensor) -> torch.Tensor:
         """∂E/∂r (E, 3) of the vectors in eV/Å, from ``slope``, ∂E/∂density (16, N, A·n) in eV."""
-        vectors = self._vectors.detach().requires_grad_()
+        vectors = self.vectors.detach().requires_grad_()
         density = self._density(net, vectors)
         return torch.autograd.grad(density, vectors, slope, create_graph=True)[0]
 
     def _density(self, net: DensityNet, vectors: torch.Tensor) -> torch.Tensor:
-        index, padded = environments(vectors, self._first, len(self.centers), self._cutoff_A)
-        neighbor = torch.cat([self._neighbor, self._neighbor.new_zeros(1)])[index]
+        index, padded = environments(vectors, self.first, len(self.centers), self.cutoff_A)
+        neighbor = torch.cat([self.neighbor, self.neighbor.new_zeros(1)])[index]
         d = padded.norm(dim=2)
-        return net.density(padded / d.unsqueeze(2), d, neighbor, self._cutoff_A)
+        return net.density(padded / d.unsqueeze(2), d, neighbor, self.cutoff_A)
 
     def call(self, embedding: torch.Tensor, n_radial: int, **arrays: torch.Tensor) -> None:
         """Call the compiled code for these edges; ``arrays`` have the names of `_Still`."""
         arrays["embedding"] = embedding.detach().contiguous()
-        known = {"starts": self._starts, "neighbor": self._neighbor, "vectors": self._vectors}
+        known = {"starts": self.starts, "neighbor": self.neighbor, "vectors": self.vectors}
         pointers = {name: x.data_ptr() for name, x in (known | arrays).items()}
-        sizes = *embedding.shape, n_radial, self._cutoff_A, len(self.centers)
-        call(
-            "train", ctypes.byref(_Still(self._vectors.dtype == torch.float32, *sizes, **pointers))
-        )
+        sizes = *embedding.shape, n_radial, self.cutoff_A, len(self.centers)
+        call("train", ctypes.byref(_Still(self.vectors.dtype == torch.float32, *sizes, **pointers)))
 
     def forces_of(self, edges: torch.Tensor) -> torch.Tensor:
         """(3, N) forces in eV/Å from ∂E/∂r (E, 3) of the vectors."""
-        forces = edges.new_zeros((len(self.centers), 3)).index_add(0, self._first, edges)
-        return forces.index_add(0, self._second, -edges).T
+        forces = edges.new_zeros((len(self.centers), 3)).index_add(0, self.first, edges)
+        return forces.index_add(0, self.second, -edges).T
 
     def virial_of(self, edges: torch.Tensor) -> torch.Tensor:
         """(B, 6) virials −Σ r ⊗ ∂E/∂r in eV."""
-        of_edges = -self._vectors[:, VOIGT[0]] * edges[:, VOIGT[1]]
+        of_edges = -self.vectors[:, VOIGT[0]] * edges[:, VOIGT[1]]
         zeros = edges.new_zeros((len(self.n_atoms), 6))
-        return zeros.index_add(0, self.owner[self._first], of_edges)
+        return zeros.index_add(0, self.owner[self.first], of_edges)
 
     def sum(self, atomic: torch.Tensor) -> torch.Tensor:
         """Sum over the atoms of each structure, (N, …) → (B, …)."""

@@ -261,11 +261,11 @@ class Change(torch.nn.Module):
 
 def given_charges(start: Potential, frames: Sequence[Atoms]) -> dict[str, float]:
     """Charges of the elements of some frames, in the model that a fine-tuning begins with."""
-    assert start._charges_e is not None
+    assert start.charges_e is not None
     symbols = sorted({name for atoms in frames for name in atoms.symbols})
     if unknown := [name for name in symbols if name not in start.species]:
         raise QuorumError(f"fit: {start.name} has no charge for {unknown[0]}; add --charges")
-    return {name: float(start._charges_e[atomic_numbers[name]]) for name in symbols}
+    return {name: float(start.charges_e[atomic_numbers[name]]) for name in symbols}
 
 
 def by_number(charges_e: Mapping[str, float]) -> list[float]:

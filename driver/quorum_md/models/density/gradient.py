@@ -56,11 +56,11 @@ class Lesson:
     ) -> None:
         self._batch = batch
         self._weights = tuple(weight.contiguous() for weight in weights)
-        self._vectors_A = batch._vectors.to(weights[0].dtype)
-        edges = batch._starts, batch.centers, batch.owner, batch._second, self._vectors_A
+        self._vectors_A = batch.vectors.to(weights[0].dtype)
+        edges = batch.starts, batch.centers, batch.owner, batch.second, self._vectors_A
         is_single = self._vectors_A.dtype == torch.float32
         n_atoms = len(batch.centers)
-        self._struct = _Lesson(sizes, is_single, batch._cutoff_A, n_atoms, 0, *_addresses(edges))
+        self._struct = _Lesson(sizes, is_single, batch.cutoff_A, n_atoms, 0, *_addresses(edges))
         self._struct.weights = _addresses(self._weights)
         call("lesson", ctypes.byref(self._struct))
         self._memory = torch.empty(self._struct.n_bytes, dtype=torch.uint8)  # aligned to 64 bytes

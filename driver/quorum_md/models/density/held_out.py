@@ -109,7 +109,7 @@ def data_range(
     return measure(
         np.array(atomic_types)[torch.cat([batch.centers for batch in data]).numpy()],
         torch.cat(spreads_eV).numpy(),
-        torch.cat([batch._first + n for batch, n in zip(data, starts, strict=False)]).numpy(),
-        torch.cat([batch._vectors.norm(dim=1) for batch in data]).numpy(),
+        torch.cat([batch.first + n for batch, n in zip(data, starts, strict=False)]).numpy(),
+        torch.cat([batch.vectors.norm(dim=1) for batch in data]).numpy(),
         cutoff_A,
     )

@@ -55,7 +55,7 @@ class Members:
 
     def deviations_eV(self, batch: TrainingBatch) -> Array:
         """(B, K) energies of the members less their mean."""
-        singles = (_batch([batch._structure(k)], batch) for k in range(len(batch.indices)))
+        singles = (_batch([batch.structure(k)], batch) for k in range(len(batch.indices)))
         rows = [_gradient(self.model, self.model(single)[0].sum()) for single in singles]
         return (torch.stack(rows) @ self.changes.T).double().numpy()
 
@@ -175,7 +175,7 @@ def _data_rows(
     rows, errors = torch.empty(len(kinds), n_weights), list[float]()
     with progress(len(rows), "members", "rows", hidden=not shown) as bar:
         for own in sets:
-            batch = _batch([picks[k][0]._structure(picks[k][1]) for k in own], picks[0][0])
+            batch = _batch([picks[k][0].structure(picks[k][1]) for k in own], picks[0][0])
             for error in _random_errors(model, batch, precisions[own], counts[own[0]], rng):
                 rows[len(errors)] = _gradient(model, error)
                 errors.append(error.item())
@@ -211,7 +211,7 @@ def _gradient(model: Trainee, value: torch.Tensor) -> torch.Tensor:
 
 def _batch(structures: Sequence[TrainingStructure], like: TrainingBatch) -> TrainingBatch:
     n = len(structures)
-    return TrainingBatch(structures, range(n), np.ones(n), like._cutoff_A)
+    return TrainingBatch(structures, range(n), np.ones(n), like.cutoff_A)
 
 
 def _projected(
@@ -220,7 +220,7 @@ def _projected(
     """`Members.heads`, by least squares over energies, forces and virials near the data."""
     n_last, features, targets = len(model.head) + len(model.shift), [], []
     for batch, place in probes:
-        own = batch._structure(place)
+        own = batch.structure(place)
         moves_A = rng.normal(0, _RATTLE_A, (len(own.species), 3))
         vectors_A = own.vectors_A + moves_A[own.second] - moves_A[own.first]
         own = replace(own, vectors_A=vectors_A @ rng.normal(np.eye(3), _STRAIN))

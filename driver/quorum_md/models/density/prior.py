@@ -44,18 +44,18 @@ class _SmoothMixing(torch.nn.Module):
 def _find_approaches_A(sample: Sequence[TrainingBatch]) -> torch.Tensor:
     """Return, for each pair of neighbours, the least distance between atoms of their elements."""
     n_species = 1 + max(int(x.centers.max()) for x in sample)
-    pairs = torch.cat([x.centers[x._first] * n_species + x._neighbor for x in sample]).long()
+    pairs = torch.cat([x.centers[x.first] * n_species + x.neighbor for x in sample]).long()
     if not len(pairs):
         return torch.ones(1)
-    lengths_A = torch.cat([x._vectors.norm(dim=1) for x in sample])
+    lengths_A = torch.cat([x.vectors.norm(dim=1) for x in sample])
     closest_A = lengths_A.new_full([n_species**2], torch.inf)
     return closest_A.scatter_reduce(0, pairs, lengths_A, "amin")[pairs]
 
 
 def compute_radial_root(n_radial: int, sample: Sequence[TrainingBatch]) -> torch.Tensor:
     """Return a root (n, n) of the prior covariance of the coefficients of a radial function."""
-    cutoff_A = sample[0]._cutoff_A
-    lengths_A = torch.cat([batch._vectors.norm(dim=1) for batch in sample]).sort()[0]
+    cutoff_A = sample[0].cutoff_A
+    lengths_A = torch.cat([batch.vectors.norm(dim=1) for batch in sample]).sort()[0]
     bonds_A = lengths_A[: 2 * sum(len(batch.owner) for batch in sample) + 1]  # two for each atom
     bond_A = float(bonds_A[-1]) if len(bonds_A) else cutoff_A / 2
     r_A = torch.linspace(0.6 * bond_A, cutoff_A, 200, dtype=torch.float64)

@@ -257,14 +257,14 @@ def single_member(path: str | Path, member: int, scale: float | None = None) -> 
         net, weight, shift = whole_member(parameters, member, scale, widening)
     alone = weight, shift, torch.zeros(len(weight), 1), torch.zeros(len(shift), 1)
     known, reach = (types, model.reference_eV, model.cutoff_A), model.reach
-    if scale < 1 and (seen := file._data_range) is not None:  # the repulsion begins where data end
+    if scale < 1 and (seen := file.data_range) is not None:  # the repulsion begins where data end
         reach = [seen.elements[z].distance_A / (2 * covalent_radii[z]) for z in types]
         reach = np.maximum(reach, model.reach or REPULSION_OUTER).tolist()
     potential = DensityPotential(net, *known, *alone, reach=reach)
     metadata = ModelMetadata(name=f"member {member} of {Path(path).name}")
     metadata.extra = {SCALE_KEY: f"{scale:g}"} if scale < 1 else {}
     metadata.extra |= carried(file.metadata.extra)
-    return export_with_charges(potential, types, metadata, "float32", file._charges_e)
+    return export_with_charges(potential, types, metadata, "float32", file.charges_e)
 
 
 @dataclass
@@ -274,7 +274,7 @@ class PropertyFit:
     model: AtomisticModel
     errors: Array  # (n, M) errors of structures (per atom) or atoms, each left out in turn
     size: Array  # (M,) standard deviation of the data
-    _labels: str = ""  # a sentence on the unit of the labels, and on their size
+    labels: str = ""  # a sentence on the unit of the labels, and on their size
 
 
 def fit_property(

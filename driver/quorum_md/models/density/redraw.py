@@ -82,7 +82,7 @@ def with_new_members(file: MetatomicPotential, frames: Sequence[Atoms]) -> Atomi
     groups, reference_eV = groups_of(frames), np.array(fitted.reference_eV)
     if missing := sorted({*file.species} - {name for atoms in frames for name in atoms.symbols}):
         raise QuorumError(f"--data: has no {missing[0]}; give all files of the fit")
-    if file._charges_e is not None:
+    if file.charges_e is not None:
         coulomb = Charges(frames, every, types, fitted.cutoff_A, given_charges(file, frames))
         frames, reference_eV = coulomb.rest, reference_eV - coulomb.own_eV
     structures = [structure(x, types, reference_eV, fitted.cutoff_A, fitted.reach) for x in frames]
@@ -107,4 +107,4 @@ def with_new_members(file: MetatomicPotential, frames: Sequence[Atoms]) -> Atomi
     metadata = ModelMetadata(authors=old.authors, references=old.references, extra=extra)
     potential = DensityPotential(net, *mean, *members)
     with quiet_metatomic():
-        return export_with_charges(potential, types, metadata, file.dtype, file._charges_e)
+        return export_with_charges(potential, types, metadata, file.dtype, file.charges_e)

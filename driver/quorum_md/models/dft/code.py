@@ -57,7 +57,7 @@ class Code:
     def words(self, source: Path, target: Path) -> list[str]:
         """The command that reads a structure from `source`, and writes its results to `target`."""
         if not self.command:
-            return [*self._loader(), str(source), str(target)]
+            return [*self.loader(), str(source), str(target)]
         places, words = {"input": source, "output": target}, self.given_words
         if "{{" in self.command:  # braces that are doubled, as for Python's `format`
             words = [word.replace("{{", "{").replace("}}", "}") for word in words]
@@ -67,7 +67,7 @@ class Code:
         """The whole path of a word that names a file; calculations run in other folders."""
         return str(self.root / word) if os.path.isfile(self.root / word) else word
 
-    def _loader(self) -> list[str]:
+    def loader(self) -> list[str]:
         path, _, function = self.calculator.rpartition(":")
         python = self._placed(os.path.expanduser(self.python)) if self.python else sys.executable
         return [python, str(Path(calculate.__file__)), f"{self.root / path}:{function}"]
@@ -99,7 +99,7 @@ class Code:
 
     def check_import(self) -> None:
         """Raise `QuorumError` if the Python of DFT cannot load the calculator's function."""
-        if self.calculator and (reason := _failure(self._loader())):
+        if self.calculator and (reason := _failure(self.loader())):
             raise QuorumError(
                 f"{self._key('calculator')}: {self.calculator} cannot be loaded ({reason}); "
                 f"fix it, or give the `{self._key('python')}` that has your DFT code"
@@ -108,7 +108,7 @@ class Code:
     def write_inputs(self, folders: Sequence[Path]) -> None:
         """Let the calculator write the input files of its code for input.extxyz in each folder."""
         names = "\0".join(str(folder.resolve()) for folder in folders)
-        if reason := _failure([*self._loader(), calculate.INPUTS], names):
+        if reason := _failure([*self.loader(), calculate.INPUTS], names):
             raise QuorumError(
                 f"{self._key('calculator')}: {self.calculator} cannot write inputs ({reason}); "
                 "fix it, or leave out -o to run it"

@@ -24,7 +24,7 @@ class InProcessLabeller:
     """The counterpart of a `Labeller` for the `calculator` of a reference method."""
 
     def __init__(self, reference: Reference) -> None:
-        self._source = reference.calculator
+        self.source = reference.calculator
         self._n_done = 0
         self._n_failed = 0
 
@@ -40,7 +40,7 @@ class InProcessLabeller:
         return results
 
     def _calculate(self, atoms: Atoms) -> Atoms | None:
-        source = self._source
+        source = self.source
         calculator = source if hasattr(source, "get_potential_energy") else source(atoms)
         start_s = time.time() - _TICK_S
         self._n_done += 1

@@ -201,7 +201,7 @@ class Labeller:
         self._screened: list[str] = []  # names of the results among which these were sought
         is_reused = self.code.reuse_process and self.reference.executor is None
         self._workers = (
-            Workers(self.code._loader(), self.reference.n_parallel) if is_reused else None
+            Workers(self.code.loader(), self.reference.n_parallel) if is_reused else None
         )
 
     def close(self) -> None:

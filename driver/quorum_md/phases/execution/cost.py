@@ -71,7 +71,7 @@ def time_step_s(context: JobContext, facts: Mapping[str, Any], *commands: str) -
 
 def _read_processor_s(box: Box) -> float:
     """Return the processor time of this process, and of that which runs a model in Python."""
-    remote_s = box._lmp.extract_pair("quorum_remote_s") if box.potential.has_model else 0.0
+    remote_s = box.lmp.extract_pair("quorum_remote_s") if box.potential.has_model else 0.0
     return time.process_time() + float(remote_s or 0.0)
 
 

@@ -187,9 +187,9 @@ class Workflow(Groups):
         self.ranks_per_job, listings = self.world.bcast((self.ranks_per_job, listings))
         for name, listing in listings.items():
             self.contexts[name].store.listing = listing
-        self._regroup(self.ranks_per_job)
+        self.regroup(self.ranks_per_job)
         self._awaits_plan = False
-        return self._run_own([*hands, []][self.number], self._run_job)
+        return self.run_own([*hands, []][self.number], self._run_job)
 
     def _plan(self, all_runs: list[PhaseRuns], only: str | None) -> Sequence[Job]:
         """Return the jobs of the next round. Without any, the run ends or has other `choices`."""
@@ -292,7 +292,7 @@ class Workflow(Groups):
         self._progress.advance(n)
         self._unseen += n
         if self._unseen >= _CLOCK_STEPS or not n:  # steps of a pair potential do not count
-            if self._must_stop(self._since):
+            if self.must_stop(self._since):
                 raise StoppedError
             self._since, self._unseen = time.monotonic(), 0
 

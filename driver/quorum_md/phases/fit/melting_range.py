@@ -144,7 +144,7 @@ class Partition:
             kelvin = float(np.clip(kelvin + step_K, *limits_K))
         return None
 
-    def _responses(self, new: Expansion, old: Expansion, kelvin: float, logs: Array) -> Array:
+    def responses(self, new: Expansion, old: Expansion, kelvin: float, logs: Array) -> Array:
         """(1 + elements, elements) changes of the temperature and of the logarithms of the
         fractions, for a unit change of each difference of the chemical potentials."""
         here, slope = np.r_[kelvin, logs], self._between(new, old, kelvin).slope(TEMPERATURE)[0]
@@ -160,7 +160,7 @@ class Partition:
     def _end(self, new: Expansion, old: Expansion, kelvin: float, logs: Array) -> End:
         fractions, sign = softmax(logs), 1 if new is self.crystal else -1
         values = np.r_[kelvin, (fractions / old.fractions) ** sign]
-        responses = np.r_[1.0, sign * values[1:]][:, None] * self._responses(new, old, kelvin, logs)
+        responses = np.r_[1.0, sign * values[1:]][:, None] * self.responses(new, old, kelvin, logs)
         balance = self._between(new, old, kelvin, len(values)).times(responses.sum(axis=1))
         parts = [(new, fractions, responses), (old, old.fractions, -responses)]
         (shifts, noise), own_variance = balance.sum_members(), 0 * values

@@ -89,7 +89,7 @@ def shift_of(transition: Transition, diagram: FittedDiagram) -> float:
     nuclei = {fit.name: fit.nuclei for fit in diagram.fits}
     shifts = (
         stencil.apply(nuclei[name].terms.get(NUCLEI) or nuclei[name].first_order)[0]
-        for name, stencil in transition._balance.stencils.items()
+        for name, stencil in transition.balance.stencils.items()
     )
     return float(sum(shifts))
 

@@ -344,7 +344,7 @@ def notes_on(diagram: FittedDiagram) -> list[str]:
         if fit.runs.n_held_layers
     ]
     notes += describe_crystals(diagram, diagram)
-    reweighted = (point for point in stable if not point._balance.has_links)
+    reweighted = (point for point in stable if not point.balance.has_links)
     if any(point.n_crossing < len(point.members) for point in reweighted):
         notes.append(
             "where some members have no transition in the range, the model error is the spread of "

@@ -33,7 +33,7 @@ class ErrorForecast:
     def __init__(
         self, responses: Array, rows: Sequence[Array], costs: Sequence[float], trial_steps: int = 0
     ) -> None:
-        self._responses = responses
+        self.responses = responses
         self._rows = rows
         self._costs = np.array(costs)
         self._trial_steps = trial_steps
@@ -46,7 +46,7 @@ class ErrorForecast:
         return self._propagate(self._covariance)
 
     def _propagate(self, covariance: Array) -> Array:
-        return np.asarray(np.einsum("tp,tp->t", self._responses @ covariance, self._responses))
+        return np.asarray(np.einsum("tp,tp->t", self.responses @ covariance, self.responses))
 
     def predict_variances(self, steps: Sequence[float]) -> Array:
         """Return the variances if each job had these steps in place of the added ones."""
@@ -60,7 +60,7 @@ class ErrorForecast:
 
     def compute_gains(self, weights: Array) -> Array:
         """Return the fall of the weighted variances by one step of each job, over its cost."""
-        effects = self._covariance @ self._responses.T
+        effects = self._covariance @ self.responses.T
         gains = []
         for rows in self._rows:
             changes = damped = rows @ effects

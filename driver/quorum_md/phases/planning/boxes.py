@@ -56,7 +56,7 @@ def _ending_too_soon(diagram: FittedDiagram) -> Iterator[PhaseRuns]:
         ended = (
             phase
             for phase in phases
-            if phase.name in point.phases and not phase.has_held(point._state)
+            if phase.name in point.phases and not phase.has_held(point.state)
         )
         yield from (diagram.get_runs(phase.name) for phase in ended)
 

@@ -67,19 +67,19 @@ def list_error_targets(diagram: FittedDiagram) -> list[ErrorTarget]:
         ErrorTarget(
             point.origin.name,
             point.unit,
-            point._balance,
+            point.balance,
             _goal_of_runs(diagram, point),
             bool(goal.error_K or (point.unit == "GPa" and goal.error_GPa)),
         )
         for point in diagram.transitions
         if point.is_stable or (diagram.seeks_observed_melting and point is diagram.observed_melting)
         if point.kind != "critical" and not point.is_extrapolated and sought & {*point.phases}
-        if not _is_beyond_steps(diagram, point._balance)
+        if not _is_beyond_steps(diagram, point.balance)
     ]
     orderings = [] if diagram.system.seeks_only_melting else diagram.trace_orderings(_ORDERING_STEP)
     for own in itertools.chain(*orderings):  # the box limits these more than their runs do
         goal_K = max(_ORDERING_PART * own.mean, _half_model_error(own))
-        targets.append(ErrorTarget(own.title, "K", own._balance, goal_K, False))
+        targets.append(ErrorTarget(own.title, "K", own.balance, goal_K, False))
     for metastable in diagram.metastable_phases:
         # as for a rival, with a difference in entropy of k
         goal_eV = BOLTZMANN_EV_K * (goal.error_K or _DEFAULT_PART * metastable.temperature_K)
@@ -90,7 +90,7 @@ def list_error_targets(diagram: FittedDiagram) -> list[ErrorTarget]:
             ErrorTarget(
                 metastable.distance.origin.name,
                 "meV",
-                metastable._response.times(1e3),
+                metastable.response.times(1e3),
                 goal_meV,
                 False,
             )
@@ -126,7 +126,7 @@ def list_error_targets(diagram: FittedDiagram) -> list[ErrorTarget]:
                 and sum(phase_name in melts for phase_name in line.phases) != 1
             )
             part = _DEFAULT_PART / (_LEAST_ENTROPY_K if is_aside else 1)
-            for response, result in zip(line._responses, line.fractions, strict=True):
+            for response, result in zip(line.responses, line.fractions, strict=True):
                 # the line may be off along either axis
                 slope = response.slope(TEMPERATURE)[0]
                 error = math.hypot(_DEFAULT_FRACTION, slope * (goal.error_K or part * kelvin))

@@ -76,7 +76,7 @@ def plan_member_links(diagram: FittedDiagram) -> list[Job]:
         if (point.is_stable or point is diagram.observed_melting) and not point.is_extrapolated
     ]
     for point in sorted(points, key=plan.measure_distance_from_columns):
-        plan.link(point._balance, _predict_ratios(point), is_needed=True)
+        plan.link(point.balance, _predict_ratios(point), is_needed=True)
     if plan.jobs:
         return plan.jobs
     for point in points:
@@ -100,7 +100,7 @@ def _predict_ratios(point: Transition) -> Array:
 def _list_other_results(diagram: FittedDiagram) -> Iterator[LinearCombination]:
     """Yield the tie lines of a T–x diagram, and then the free energies that are printed."""
     for kelvin in np.linspace(*diagram.system.temperatures_K, _N_TIE_LINES)[::-1]:
-        yield from (line._responses[0] for line in diagram.tie_lines(kelvin))
+        yield from (line.responses[0] for line in diagram.tie_lines(kelvin))
     for phase in diagram.free_energies:
         yield LinearCombination.at(phase, phase.find_middle_state())
 
@@ -145,7 +145,7 @@ class _Plan:
 
     def move_links(self, point: Transition) -> None:
         """Run a member again at its own transition, if its links have placed that far from them."""
-        balance = point._balance
+        balance = point.balance
         if point.unit != "K" or not balance.has_links or balance.find_far_members():
             return
         ratios = np.clip(_predict_ratios(point), 1 / _WIDEST_RATIO, _WIDEST_RATIO)
@@ -159,7 +159,7 @@ class _Plan:
 
     def refine(self, point: Transition, part: float) -> None:
         """Add links with large errors, if a model error has more than a part of its most noise."""
-        balance = point._balance
+        balance = point.balance
         if not balance.has_links or balance.find_far_members():
             return
         if estimate_noise(point) <= part * find_most_noise(point):

@@ -182,7 +182,7 @@ def describe_standing(diagram: FittedDiagram, targets: Sequence[ErrorTarget], st
     spent = sum(runs.steps for runs in diagram.all_runs)
     if target.error <= target.goal:
         return f"after {spent} steps: the goals are met; {steps} more to test doubtful runs"
-    found = [point.mean for point in diagram.transitions if point._balance is target.balance]
+    found = [point.mean for point in diagram.transitions if point.balance is target.balance]
     value = f" {rounded(found[0], target.error, np.nan, 0.0)[0]}" if found else ""
     errors = f"± {target.error:.2g} {target.unit}".rstrip() + f", goal {target.goal:.2g}"
     n_rounded = float(f"{steps:.2g}")

@@ -105,27 +105,27 @@ class Box(FilledBox):
         self.context, self.may_shear = context, context.store.phase.freedom == "all"
         self.spares = context.spares
 
-    def _fill(self) -> None:
-        if self._uses_kokkos:  # the switches have never been tested with its hybrid/scaled
+    def fill(self) -> None:
+        if self.uses_kokkos:  # the switches have never been tested with its hybrid/scaled
             raise QuorumError("arguments: `quorum phases` cannot use KOKKOS; leave out `-k on`")
-        super()._fill()
+        super().fill()
 
-    def _prepare(self) -> None:
+    def prepare(self) -> None:
         self._guard = self.make_guard(max(self.context.system.pressures_GPa))
         n_types = len(self.potential.table.elements)
-        self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
+        self.masses_Da = self.lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
         self.mass_Da = common_mass_Da(self.context.store.phase)
         self.do(f"mass * {self.mass_Da!r}", f"fix {_FORCES} all store/force")
-        self._members = self.comm.bcast(
+        self.member_parts = self.comm.bcast(
             self.context.find_members() if self.comm.rank == 0 else None
         )
-        self._find_members()
+        self.find_members()
         self.do("thermo_style custom step pe vol pxx pyy pzz", "thermo_modify norm no", "thermo 0")
 
-    def _get(self, call: Callable[[], Any], where: str = "") -> Any:
+    def get(self, call: Callable[[], Any], where: str = "") -> Any:
         """Turn an error of only some ranks into a crash, as the others would wait for ever."""
         try:
-            return super()._get(call, where)
+            return super().get(call, where)
         except LammpsError as error:
             from lammps import MPIAbortException
 
@@ -137,25 +137,25 @@ class Box(FilledBox):
     @property
     def potential_words(self) -> list[list[str]]:
         """The words of each command that has made the potential of this box."""
-        return [words_of(command) for command in self._commands]
+        return [words_of(command) for command in self.commands]
 
     def has_fix(self, style: str) -> bool:
-        return bool(self._lmp.has_style("fix", style))
+        return bool(self.lmp.has_style("fix", style))
 
     def steps(self, n: int) -> None:
         """Go on with the dynamics that `set_up` has begun; raises `CollapseError`."""
-        is_reusable = self._is_reusable
-        self._is_reusable = False  # a run that was halted may leave traces
+        is_reusable = self.is_reusable
+        self.is_reusable = False  # a run that was halted may leave traces
         try:
             self.advance(n)
         except LammpsError:  # LAMMPS has many words for a run that blows up
-            self._guard.check_volume(self._volume_A3)
-            check_forces(self._all(self._local("f")) * self.units.energy_eV)
+            self._guard.check_volume(self.volume_A3)
+            check_forces(self.all(self.local("f")) * self.units.energy_eV)
             raise
-        self._guard.check_volume(self._volume_A3)
+        self._guard.check_volume(self.volume_A3)
         if self.step % GUARD_STEPS < n:
             self.check_collapse()
-        self._is_reusable = is_reusable
+        self.is_reusable = is_reusable
         self.context.after_steps(n)
 
     def set_cell(self, cell_A: Array) -> None:
@@ -190,29 +190,29 @@ class Box(FilledBox):
 
     def look(self) -> tuple[Frame, Array]:
         """The current frame, and the forces (N, 3) of the potential in eV/Å."""
-        n_local = int(self._lmp.extract_setting("nlocal"))
-        forces = self._lmp.numpy.extract_fix(_FORCES, 1, 2) if n_local else np.empty((0, 3))
-        columns = [self._local(name) for name in ("id", "type", "x")]
-        rows = self._all(np.column_stack([*columns, forces[:n_local]]))
+        n_local = int(self.lmp.extract_setting("nlocal"))
+        forces = self.lmp.numpy.extract_fix(_FORCES, 1, 2) if n_local else np.empty((0, 3))
+        columns = [self.local(name) for name in ("id", "type", "x")]
+        rows = self.all(np.column_stack([*columns, forces[:n_local]]))
         rows, cell_A = rows[np.argsort(rows[:, 0])], self.cell_A
         scaled = (rows[:, 2:5] - self.box()[:3]) @ np.linalg.inv(cell_A)
         return Frame(cell_A, scaled, rows[:, 1].astype(int)), rows[:, 5:] * self.units.energy_eV
 
     def predict_half_step(self) -> Frame:
         """Return the frame halfway through the next step's drift, in the present cell."""
-        step = self._lmp.extract_global("dt")
-        kick = step / 2 * self._lmp.extract_global("ftm2v") / self.mass_Da
-        positions_A = self._local("x") + step / 2 * (self._local("v") + kick * self._local("f"))
-        columns = [self._local(name).ravel() for name in ("id", "type")]
-        rows = self._all(np.column_stack([*columns, positions_A]))
+        step = self.lmp.extract_global("dt")
+        kick = step / 2 * self.lmp.extract_global("ftm2v") / self.mass_Da
+        positions_A = self.local("x") + step / 2 * (self.local("v") + kick * self.local("f"))
+        columns = [self.local(name).ravel() for name in ("id", "type")]
+        rows = self.all(np.column_stack([*columns, positions_A]))
         rows = rows[np.argsort(rows[:, 0])]
         cell_A = self.cell_A
         return Frame(cell_A, rows[:, 2:] @ np.linalg.inv(cell_A), rows[:, 1].astype(int))
 
     def set_types(self, types: Integers) -> None:
         """Give the atoms and their ghosts these types (N,). Forces and lists stay as they are."""
-        if n_known := int(self._lmp.extract_setting("nall")):
-            ids, own = (self._lmp.numpy.extract_atom(key, nelem=n_known) for key in ("id", "type"))
+        if n_known := int(self.lmp.extract_setting("nall")):
+            ids, own = (self.lmp.numpy.extract_atom(key, nelem=n_known) for key in ("id", "type"))
             own[:] = types[ids - 1]
 
     def restore_atoms(self, frame: Frame) -> None:
@@ -220,15 +220,15 @@ class Box(FilledBox):
         now = self.look()[0]
         steps = frame.scaled - now.scaled
         steps_A = (steps - steps.round()) @ now.cell_A
-        if self._lmp.extract_setting("nlocal"):
-            self._local("x")[:] += steps_A[self._local("id").ravel() - 1]
-            self._local("v")[:] *= -1
+        if self.lmp.extract_setting("nlocal"):
+            self.local("x")[:] += steps_A[self.local("id").ravel() - 1]
+            self.local("v")[:] *= -1
         self.set_types(frame.types)
         self.set_up()
 
     def gaps_eV(self) -> Array:
         """(K,) energies of the members less the driving one."""
-        return self._member_energies_eV() - self.energy_eV()
+        return self.member_energies_eV() - self.energy_eV()
 
     def outside(self, since_step: int) -> dict[str, Any]:
         """The keys of a block that say how the steps after this one left the data of the model.
@@ -251,14 +251,14 @@ class Box(FilledBox):
         return float(self.comm.bcast(reach_A))
 
     def thermo(self, keyword: str) -> float:
-        return float(self._get(lambda: self._lmp.get_thermo(keyword)))
+        return float(self.get(lambda: self.lmp.get_thermo(keyword)))
 
     def scalar_of_fix(self, name: str) -> float:
-        return float(self._get(lambda: self._lmp.extract_fix(name, 0, 0)))
+        return float(self.get(lambda: self.lmp.extract_fix(name, 0, 0)))
 
     def entry_of_fix(self, name: str, index: int) -> float:
         """Return an entry of the global vector of a fix, counted from 0."""
-        return float(self._get(lambda: self._lmp.extract_fix(name, 0, 1, index)))
+        return float(self.get(lambda: self.lmp.extract_fix(name, 0, 1, index)))
 
     def scalar_of_compute(self, name: str) -> float:
-        return float(self._get(lambda: self._lmp.extract_compute(name, 0, 0)))
+        return float(self.get(lambda: self.lmp.extract_compute(name, 0, 0)))

@@ -30,28 +30,28 @@ class Evaluator(Box):
                 self.do(WITHOUT_MEMBERS)  # each evaluation is the last step of a run
             self.set_cell(cell_A)
             self._cell_A, self._inverse = cell_A.copy(), np.linalg.inv(cell_A)
-            self._places = self._local("id").ravel() - 1
+            self._places = self.local("id").ravel() - 1
         # the nearest images keep the neighbour lists valid
-        own = self._local("x")
+        own = self.local("x")
         steps = (positions_A[self._places] - own) @ self._inverse
         own += (steps - steps.round()) @ cell_A
         # no fix moves the atoms, so a step is one evaluation, without the cost of a set-up
         self.do("run 0 post no" if is_new else "run 1 pre no post no")
-        forces, self._places = np.zeros((self.n_atoms, 3)), self._local("id").ravel() - 1
-        forces[self._places] = self._local("f") * self.units.energy_eV
+        forces, self._places = np.zeros((self.n_atoms, 3)), self.local("id").ravel() - 1
+        forces[self._places] = self.local("f") * self.units.energy_eV
         return self.energy_eV(), self.comm.allreduce(forces) if self.comm.size > 1 else forces
 
     def gaps_eV(self) -> Array:
         """The gaps of the last evaluation, which is repeated if it has left them out."""
         if np.isnan(gaps_eV := super().gaps_eV()).any():
             self.do(WITH_MEMBERS, "run 1 pre no post no", WITHOUT_MEMBERS)
-            gaps_eV, self._places = super().gaps_eV(), self._local("id").ravel() - 1
+            gaps_eV, self._places = super().gaps_eV(), self.local("id").ravel() - 1
         return gaps_eV
 
     def virial_eV(self) -> Array:
         """(3, 3) pressure of the last evaluation, times the volume."""
         assert self._cell_A is not None
-        pressures = self._get(lambda: self._lmp.numpy.extract_compute("thermo_press", 0, 1))
+        pressures = self.get(lambda: self.lmp.numpy.extract_compute("thermo_press", 0, 1))
         factor = self.units.pressure_GPa / EV_A3_GPA * self._cell_A.diagonal().prod()
         return np.asarray(pressures[_VOIGT] * factor)
 

@@ -107,7 +107,7 @@ def run_link(
 def _settle(run: StateDynamics) -> None:
     run.box.do(*list_turn_commands(run.box.context))
     for number in range(-_SETTLING_ROWS, 0):
-        run._row(number)
+        run.row(number)
 
 
 def _sample(run: StateDynamics, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
@@ -117,7 +117,7 @@ def _sample(run: StateDynamics, n_frames: int, stride: int) -> tuple[list[Frame]
     for number in range(n_frames * stride):
         is_recorded = (number + 1) % stride == 0
         run.box.do(*list_turn_commands(run.box.context, is_recorded))
-        frame = run._row(number)[0]
+        frame = run.row(number)[0]
         if is_recorded:
             frames.append(frame)
             of_swaps_eV = run.swaps.own_energy_eV() if run.swaps else 0.0

@@ -150,7 +150,7 @@ class _Link:
             block[FORWARD + key], block[BACKWARD + key] = np.split(values, [len(forward)])
         return block | {"volume_ratio": np.linalg.det(strain)}
 
-    def _begin(self, box: Box, kelvin: float, stiffness_eV_A2: float) -> StateDynamics:
+    def begin(self, box: Box, kelvin: float, stiffness_eV_A2: float) -> StateDynamics:
         """Start dynamics at a fixed composition, in which the atoms of a mixed crystal swap."""
         fraction = self._state.fraction
         state = self._state._replace(temperature_K=kelvin)
@@ -170,8 +170,8 @@ class _Link:
         name = self._sampled.potential.name
         with Box(self._sampled, name, self._log, Frame.last_of(self._start)) as box:
             try:
-                run = self._begin(box, self._state.temperature_K, self._start["stiffness_eV_A2"])
-                frames = [run._row(k)[0] for k in range(_N_FORWARD[by_surrogate] * stride)]
+                run = self.begin(box, self._state.temperature_K, self._start["stiffness_eV_A2"])
+                frames = [run.row(k)[0] for k in range(_N_FORWARD[by_surrogate] * stride)]
             finally:
                 self.n_whole += 0 if by_surrogate else box.step
         return frames[stride - 1 :: stride]
@@ -182,10 +182,10 @@ class _Link:
         """Return the block of the member's dynamics, and some of its frames."""
         if self._phase.freedom != "fixed" and not self._phase.molecule:
             self.n_member += _approach_pressure(box, kelvin, self._state.pressure_GPa)
-        run = self._begin(box, kelvin, _measure_stiffness(box, kelvin))
+        run = self.begin(box, kelvin, _measure_stiffness(box, kelvin))
         n_rows = _SETTLING_ROWS * self._phase.slowness("state")
         for number in range(2 * n_rows):
-            run._row(number)
+            run.row(number)
             if number == n_rows:  # its forces were too large in the frame of another potential
                 box.set_timestep(_measure_stiffness(box, kelvin), ANGLE)
                 box.set_up()
@@ -199,7 +199,7 @@ class _Link:
         with Evaluator(self._whole, self._whole.potential.name, self._log, frame) as box:
             energy_eV = box.evaluate(frame.cell_A, frame.scaled @ frame.cell_A)[0]
             self.n_whole += 1
-            return None if box._members.distinct else energy_eV + box.gaps_eV()[member]
+            return None if box.member_parts.distinct else energy_eV + box.gaps_eV()[member]
 
     def _evaluate(self, context: JobContext, label: str, frames: Sequence[Frame]) -> Array:
         """Return the energies (n,) of frames in eV."""

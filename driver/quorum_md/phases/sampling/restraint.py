@@ -38,7 +38,7 @@ class OrderRestraint:
 
     def __init__(self, box: Box, swaps: Swaps) -> None:
         atoms = box.context.store.phase.atoms
-        self._box = box
+        self.box = box
         self._swaps = swaps
         self._watch = Watch(atoms, False, atoms.cell.array)
         self._frame: Frame = box.look()[0]
@@ -47,12 +47,12 @@ class OrderRestraint:
 
     def enforce(self) -> None:
         """Accept the present frame, or return to the last one that was accepted."""
-        frame = self._box.look()[0]
+        frame = self.box.look()[0]
         order = self._watch.measure_strongest_order(self._swaps.marks(frame.types)[1])
         is_rejected = order > max(_MOST_ORDER, self._order)
         self._rejections.append(is_rejected)
         if is_rejected:
-            self._box.restore_atoms(self._frame)
+            self.box.restore_atoms(self._frame)
         else:
             self._frame = frame
             self._order = order

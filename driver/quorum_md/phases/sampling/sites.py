@@ -48,14 +48,14 @@ class SiteWatch(Watch):
         super().__init__(phase.atoms, False, cell_A)
         self._n_sites = len(phase.unit)
         self._layers = find_layers(phase)
-        self._offsets = None if sites is None else _wrap(sites - self._sites)
+        self._offsets = None if sites is None else _wrap(sites - self.sites)
         if sites is None and phase.n_atoms < _LEAST_CELLS * self._n_sites:
-            self._offsets = np.zeros_like(self._sites)
+            self._offsets = np.zeros_like(self.sites)
         self._order_of_atoms = np.arange(phase.n_atoms)
         self._stray_fractions: list[float] = []
 
     def _split(self, scaled: Array) -> _Motion:
-        steps = self._find_steps(scaled)
+        steps = self.find_steps(scaled)
         offsets = self._offsets
         of_layers = _average_by_layer(steps if offsets is None else steps - offsets, self._layers)
         if offsets is None:
@@ -65,10 +65,10 @@ class SiteWatch(Watch):
 
     def _measure(self, steps: Array, cell_A: Array) -> Array:
         """Return the lengths of scaled displacements, in ρ^(−1/3)."""
-        return np.asarray(np.linalg.norm(steps @ cell_A, axis=-1) / self._spacing_A(cell_A))
+        return np.asarray(np.linalg.norm(steps @ cell_A, axis=-1) / self.spacing_A(cell_A))
 
     def displacements(self, scaled: Array, cell_A: Array) -> Array:
-        return self._find_steps(scaled)
+        return self.find_steps(scaled)
 
     def sort_atoms(self, frame: Frame) -> Integers:
         """Return the atom on each site, and count the atoms that are away from theirs."""

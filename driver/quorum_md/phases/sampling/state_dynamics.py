@@ -127,7 +127,7 @@ class StateDynamics:
         self.begin({"stiffness_eV_A2": self.stiffness_eV_A2})
         self.settle(True)
         for number in range(_ORDER_STEPS[self.phase.has_short_states] // ROW_STEPS):
-            self._row(number)
+            self.row(number)
 
     def observe_product(self) -> dict[str, Any]:
         """Go on after a change, and return the keys of a block for the crystal that results."""
@@ -190,7 +190,7 @@ class StateDynamics:
         last = self.box.look()[0]
         moved = np.zeros_like(last.scaled)
         for number in range((count_full_steps(phase) if must_flow else n_steps) // ROW_STEPS):
-            frame = self._row(number)[0]
+            frame = self.row(number)[0]
             steps = frame.scaled - last.scaled
             moved += steps - steps.round()
             last = frame
@@ -206,7 +206,7 @@ class StateDynamics:
         self.box.set_up()
         fractions, rates = [], []
         for number in range(n_rows):
-            frame = self._row(number)[0]
+            frame = self.row(number)[0]
             fractions.append(held.sites.count(held.mark_second(frame)))
             rates += [held.measure_rates(frame)] if held.has_rates else []
         return Rows(np.array(fractions), np.array(rates) if rates else None)
@@ -220,7 +220,7 @@ class StateDynamics:
         n_rows = _SHORT_TUNING_ROWS[self.phase.has_own_sites] if is_short else _TUNING_ROWS
         for stage in range(_MOST_TUNINGS):
             first = stage * n_rows if is_short else 0
-            frames = [self._row(first + k)[0] for k in range(n_rows)][n_rows // 3 :]
+            frames = [self.row(first + k)[0] for k in range(n_rows)][n_rows // 3 :]
             fractions = np.mean([swaps.count(frame.types) for frame in frames], axis=0)
             mu_eV = swaps.slopes_eV(fractions)
             tolerance = 0.015
@@ -239,7 +239,7 @@ class StateDynamics:
         self.box.steps(ROW_STEPS)
         self.box.energy_eV()  # raises if it is not finite
 
-    def _row(self, number: int) -> tuple[Frame, np.ndarray]:
+    def row(self, number: int) -> tuple[Frame, np.ndarray]:
         """Run to the next row, and return its frame and forces; raises `PhaseChanged`."""
         self._advance()
         if self.restraint:
@@ -293,7 +293,7 @@ class StateDynamics:
         full_steps = max(n_steps, count_full_steps(phase)) if phase.has_short_states else n_steps
         most_steps = _PATIENCE * full_steps // n_steps * n_steps
         for number in range(most_steps // ROW_STEPS):
-            frame, forces = self._row(number)
+            frame, forces = self.row(number)
             volume_A3 = np.linalg.det(frame.cell_A)
             energy_eV = box.energy_eV() - (swaps.own_energy_eV() if swaps else 0.0)
             rows["enthalpy_eV"].append(energy_eV + self.state.pressure_GPa / EV_A3_GPA * volume_A3)

@@ -121,7 +121,7 @@ class _SearchBox(Evaluator):
 
     stop: Stop | None = None  # is asked before each evaluation
 
-    def _find_members(self) -> None:
+    def find_members(self) -> None:
         pass
 
     def do(self, *commands: str) -> None:
@@ -167,7 +167,7 @@ class _Relaxer:
         self._log = log
         self._unfinished = unfinished
         self._stop = stop
-        self._box: _SearchBox | None = None  # that the next screened crystal may take
+        self.box: _SearchBox | None = None  # that the next screened crystal may take
 
     def relax(self, task: _Task) -> _Outcome:
         """Return the cell and the enthalpy at which the relaxation of a crystal ends."""
@@ -200,18 +200,18 @@ class _Relaxer:
         potential = self._context.potential
         # only a new box gets the charges of its elements
         is_shared = task.hull_eV < math.inf and potential.table.atom_style == "atomic"
-        if self._box and not (is_shared and self._box.n_atoms == len(task.atoms)):
+        if self.box and not (is_shared and self.box.n_atoms == len(task.atoms)):
             self._leave_box()
         text = f"LAMMPS has crashed with {task.candidate.name}; add that name to leave_out"
         crash = self._context.system.file.error("search", text)
         try:
             with crash_as_error(crash), contextlib.chdir(potential.root):
-                if self._box:
-                    self._box.replace_atoms([*task.atoms.symbols])
+                if self.box:
+                    self.box.replace_atoms([*task.atoms.symbols])
                 else:
-                    self._box = _open_box(self._context, self._log, task.atoms).__enter__()
-                    self._box.stop = self._stop
-                work(self._box)
+                    self.box = _open_box(self._context, self._log, task.atoms).__enter__()
+                    self.box.stop = self._stop
+                work(self.box)
         except QuorumError as error:
             self._leave_box(error)
             return problem_in(error).fact
@@ -220,14 +220,14 @@ class _Relaxer:
         return ""
 
     def _leave_box(self, failure: Exception | None = None) -> None:
-        if self._box:
-            self._box.__exit__(failure)
-        self._box = None
+        if self.box:
+            self.box.__exit__(failure)
+        self.box = None
 
     def close(self) -> None:
-        if self._box:
-            self._box.close()
-        self._box = None
+        if self.box:
+            self.box.close()
+        self.box = None
         self._spares.close()
 
 
@@ -329,7 +329,7 @@ def _pack(atoms: Atoms, results: Mapping[str, Any] | None = None) -> dict[str, A
 
 
 def _unpack(like: Atoms, packed: Mapping[str, Any]) -> Atoms:
-    """Return a copy of a crystal with the cell, the positions and the results from `_pack`."""
+    """Return a copy of a crystal with the cell, the positions and the results from `pack`."""
     results = dict(packed)
     atoms = like.copy()
     atoms.set_cell(results.pop("cell_A"))

@@ -71,7 +71,7 @@ class Relaxation:
         self.hull_eV = hull_eV
         self.failure = ""
         self.is_running = True
-        self._n_steps = 0
+        self.n_steps = 0
         given = candidate.atoms
         # a smaller cell may not have room for the magnetic order
         self.atoms = given.copy() if given.has(MOMENTS) else primitive_of(given)
@@ -125,8 +125,8 @@ class Relaxation:
         self._gain_eV = abs(self.enthalpy_eV - enthalpy_eV)
         self.enthalpy_eV = enthalpy_eV
         self.is_running = np.abs(self._filter.get_forces()).max() > _FORCE_EV_A and not is_last
-        self._n_steps += 1
-        if self._n_steps >= _EARLY_STEPS:
+        self.n_steps += 1
+        if self.n_steps >= _EARLY_STEPS:
             height_eV = enthalpy_eV - self.hull_eV - _GAINS_TO_COME * self._gain_eV
             self.is_running &= height_eV < SCREENED_EV
         if self.is_running:

@@ -73,7 +73,7 @@ WORDS = ColumnRoles(
     ),
     energies=ipi_files.ENERGIES,
     pressures=("pressure_md",),
-    _wandering=("atom_x", "atom_x_path"),
+    wandering=("atom_x", "atom_x_path"),
 )
 _SAME_STATE = 1e-4  # relative difference of temperatures and pressures, from the digits printed
 _TEMPERATURE, _PRESSURE, BIAS = "ensemble_temperature", "ensemble_pressure", "ensemble_bias"
@@ -153,14 +153,14 @@ def load_run(
     run = add_ipi_biases(run, state, inputs.path)
     if inputs.path:
         masses = partial(masses_of_input, os.path.abspath(inputs.path), own.prefix)
-        run = replace(run, n_atoms=inputs.n_atoms(own), _masses=masses)
+        run = replace(run, n_atoms=inputs.n_atoms(own), masses=masses)
         swaps = read_swaps(inputs, own, Path(properties).parent)
         faults = _find_faults_of_plain_ipi(inputs, own, Path(properties).parent, bool(exchanges))
-        sampling = run._sampling.add_unsupported(faults)
+        sampling = run.sampling.add_unsupported(faults)
         if ours and len(runs) == 1:
             prefixes = dict.fromkeys((ours, *(x.prefix for x in inputs.systems if x.prefix)))
             sampling = replace(sampling, prefixes=tuple(prefixes))
-        run = replace(run, _swapping=own._swapping, _swaps=swaps, _sampling=sampling)
+        run = replace(run, swapping=own.swapping, swaps=swaps, sampling=sampling)
     return add_findings(assemble(run, discard), own.forces, committee_unit)
 
 
@@ -168,16 +168,16 @@ def _find_faults_of_plain_ipi(
     inputs: IpiInput, own: IpiSystem, folder: Path, has_own_exchanges: bool
 ) -> Iterator[Unsupported]:
     """Find the moves that i-PI gets wrong by itself, and `quorum i-pi` gets right."""
-    has_table = (folder / inputs.file(inputs._swaps, own).name).is_file()
+    has_table = (folder / inputs.file(inputs.swaps, own).name).is_file()
     ignored = {
         "the springs of ring polymers": (own.n_beads or 1) > 1,
         "the bias of <ensemble>": bool(own.bias),
-        "fixed atoms": Trait.HELD_ATOMS in own._traits,
+        "fixed atoms": Trait.HELD_ATOMS in own.traits,
     }
-    if own._has_atomswap and not has_table and any(ignored.values()):
+    if own.has_atomswap and not has_table and any(ignored.values()):
         parts = " and ".join(part for part, is_there in ignored.items() if is_there)
         yield Unsupported("atomswap", f"atomswap ignores {parts} unless `quorum i-pi` runs it")
-    if has_own_exchanges and own._has_gle:
+    if has_own_exchanges and own.has_gle:
         fact = "remd heats a GLE thermostat unless `quorum i-pi` runs it"
         yield Unsupported("remd", fact)
 
@@ -234,7 +234,7 @@ def _read(
     assert state.temperature_K is not None
     paths = tuple(map(str, committee))
     steps = tables.whole_numbers(table.path, "step", table.column("step").values)
-    traits = own._traits
+    traits = own.traits
     is_free = inputs.path and not traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
     if paths:
         at, energies_eV = ipi_files.read_orientations(committee, committee_unit)
@@ -271,14 +271,14 @@ def _read(
         n_beads=len(paths) or own.n_beads or 1,
         timestep_fs=own.timestep_fs,
         damped=own.damped,
-        _traits=traits,
-        _sampling=replace(
-            own._sampling,
+        traits=traits,
+        sampling=replace(
+            own.sampling,
             states_temperature=own.temperature_K is not None or table.has(_TEMPERATURE),
-            is_replay=own._sampling.is_replay and reference is None,
+            is_replay=own.sampling.is_replay and reference is None,
         ),
-        _momenta=FREE if is_free and own._sampling.has_momenta else None,
-        _n_held=own._n_held,
+        momenta=FREE if is_free and own.sampling.has_momenta else None,
+        n_held=own.n_held,
         damping_time_fs=own.damping_time_fs,
         departures=departures.of_ipi_properties(table.path, _place_of_step(table)),
     )
@@ -385,7 +385,7 @@ def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force])
     """Set the driving potential of a run, and compare it with the potential energy, if known."""
     table, paths = run.table, run.committee_paths
     reference = "mean" if wanted is None else wanted
-    if paths and wanted is None and any(force._is_driven_by_member for force in forces):
+    if paths and wanted is None and any(force.is_driven_by_member for force in forces):
         reference = DRIVING
     if paths and table.has(DRIVING):
         run = _with_other_forces(run, forces)
@@ -442,7 +442,7 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
     allowed = 0.1 * ALLOWED_KT * run.kT_eV + RELATIVE_DIGITS * float(np.abs(potential_eV).max())
     # a weighted baseline adds another energy than the mean of its members
     folder, K, hint = Path(path).parent, members.shape[1], ""
-    weighted = [x for x in owners if x._is_driven_by_member or _has_baseline(folder / x.model, K)]
+    weighted = [x for x in owners if x.is_driven_by_member or _has_baseline(folder / x.model, K)]
     likely = weighted[:1] or owners
     parts = [run.table.energy_eV(force.part) for force in likely if run.table.has(force.part)]
     if likely and len(forces) > 1 and baseline is None:
@@ -452,7 +452,7 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
             spreads = [float(np.std(part - driving)) for part in parts]
             driving = parts[int(np.argmin(spreads))] if min(spreads) > allowed else driving
         elif weighted:
-            cause = "driven_by" if likely[0]._is_driven_by_member else "a weighted baseline"
+            cause = "driven_by" if likely[0].is_driven_by_member else "a weighted baseline"
             raise QuorumError(
                 f"{path}: {likely[0].model} has {cause}, and other forces act as well; "
                 f"add {columns}, its own energy, to <properties>"

@@ -181,7 +181,7 @@ def _list_signs(run: Run, committee_unit: str) -> Iterator[str]:
     # two phases differ in their mean energy too
     if not has_two_groups and any(_has_gap(x - mean_eV, least_eV) for x in run.energies_eV.T):
         yield "the differences between the members form two groups that lie far apart"
-    is_one_chain = (np.diff(run._replicas) == 0) & (np.diff(run.steps) == run.stride)
+    is_one_chain = (np.diff(run.replicas) == 0) & (np.diff(run.steps) == run.stride)
     if run.table.has("conserved") and is_one_chain.sum() >= _FEWEST_FRAMES:
         jumps_eV = np.abs(np.diff(run.table.energy_eV("conserved")))[is_one_chain]
         changes_eV = np.abs(np.diff(mean_eV))[is_one_chain]

@@ -47,7 +47,7 @@ class Force:
     summed: bool  # i-PI adds its weighted members to those of other forces
     part: str  # column with its part of the potential energy
     model: str  # file that an <ffdirect> names, or ""
-    _is_driven_by_member: bool = False  # its energy is not the mean of its members
+    is_driven_by_member: bool = False  # its energy is not the mean of its members
 
 
 @dataclass(frozen=True)
@@ -67,12 +67,12 @@ class IpiSystem:
     doubt: str = ""  # why its ensemble may not be canonical, or ""
     damped: bool = False  # a thermostat acts on each atom
     damping_time_fs: float | None = None  # its time
-    _traits: frozenset[Trait] = frozenset()
-    _n_held: float = field(default=0.0, compare=False)  # as in `Run`
-    _swapping: tuple[str, ...] = field(default=(), compare=False)  # likewise
-    _sampling: Sampling = field(default=Sampling(), compare=False)
-    _has_atomswap: bool = field(default=False, compare=False)
-    _has_gle: bool = field(default=False, compare=False)  # a thermostat has momenta of its own
+    traits: frozenset[Trait] = frozenset()
+    n_held: float = field(default=0.0, compare=False)  # as in `Run`
+    swapping: tuple[str, ...] = field(default=(), compare=False)  # likewise
+    sampling: Sampling = field(default=Sampling(), compare=False)
+    has_atomswap: bool = field(default=False, compare=False)
+    has_gle: bool = field(default=False, compare=False)  # a thermostat has momenta of its own
 
 
 @dataclass(frozen=True)
@@ -89,7 +89,7 @@ class IpiInput:
     exchange: str = ""  # file of i-PI's replica exchange; "" without any
     replicas: str = ""  # file of `quorum i-pi` with the replica in each state
     positions: tuple[str, ...] = ()  # files of positions, without bead and ending
-    _swaps: str = ""  # file of `quorum i-pi` with the counts of swaps
+    swaps: str = ""  # file of `quorum i-pi` with the counts of swaps
 
     @property
     def main(self) -> str | None:
@@ -160,13 +160,13 @@ def _read(path: str, content: str) -> IpiInput:
     )
     shared = [*find_unsupported(root, skipped=("system", "system_template"))]
     states = [_system(element, force_fields) for element in systems]
-    states = [replace(x, _sampling=x._sampling.add_unsupported(shared)) for x in states]
+    states = [replace(x, sampling=x.sampling.add_unsupported(shared)) for x in states]
     exchange = replicas = ""
     for element in _flattened(last(root, "smotion")):
         if element.get("mode") == "metad":
             grows = frozenset({Trait.GROWING_BIAS})
             (doubt,) = broken_conditions("", grows, (), has_members=False)
-            states = [replace(x, doubt=doubt, _traits=x._traits | grows) for x in states]
+            states = [replace(x, doubt=doubt, traits=x.traits | grows) for x in states]
         if element.get("mode") == "remd":
             exchange = prefix + (read_own_text(last(element, "remd/swapfile")) or "remd_idx")
             replicas = prefix + _file_of("remd", content)

@@ -80,7 +80,7 @@ def add_ipi_biases(run: Run, state: IpiSystem, input_path: str) -> Run:
         name = f"the bias of <ensemble> ({', '.join(state.bias) or ENSEMBLE_BIAS})"
         biases.append(_make_bias(name, ENSEMBLE_BIAS, False, inputs))
     if inputs and all(facts.is_read or not facts.is_updated for facts in inputs):
-        run = replace(run, _traits=run._traits - {Trait.GROWING_BIAS})  # the inputs tell what grows
+        run = replace(run, traits=run.traits - {Trait.GROWING_BIAS})  # the inputs tell what grows
     return add_biases(run, biases)
 
 
@@ -309,12 +309,12 @@ _ACCEPTED = "_accepted"  # ends the column of a pair of elements
 
 def read_swaps(inputs: IpiInput, own: IpiSystem, folder: Path) -> SwapHistory | None:
     """The swaps of a system, and of those that it exchanges with; None without their tables."""
-    if not own._swapping or not (n_atoms := _count_atoms(inputs, own)):
+    if not own.swapping or not (n_atoms := _count_atoms(inputs, own)):
         return None
     history = read_states(folder / Path(inputs.replicas).name) if inputs.exchange else None
     chains = []
     for index, system in enumerate(inputs.systems if history else [own]):
-        path = folder / inputs.file(inputs._swaps, system).name
+        path = folder / inputs.file(inputs.swaps, system).name
         if not path.is_file():
             continue
         try:
@@ -335,11 +335,11 @@ def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
     """Atoms of each element that may swap. Without the start file they get equal shares."""
     with suppress(QuorumError, ParseError, ValueError, LookupError):
         counts = Counter(_particles(Path(inputs.path), system.prefix)[0])
-        names = [meant(name, set(counts)) or name for name in system._swapping]
+        names = [meant(name, set(counts)) or name for name in system.swapping]
         if all(name in counts for name in names):
             return {name: counts[name] for name in names}
     n_atoms = inputs.n_atoms(system)
-    return dict.fromkeys(system._swapping, n_atoms / len(system._swapping)) if n_atoms else {}
+    return dict.fromkeys(system.swapping, n_atoms / len(system.swapping)) if n_atoms else {}
 
 
 @lru_cache(maxsize=128)  # each state of an exchange needs the tables of all

@@ -142,7 +142,7 @@ def _run_in(
     ensemble = log.script.ensemble
     if ensemble.problem:
         raise QuorumError(
-            f"{log.where}: {ensemble.problem}; {log._how_to_proceed}choose canonical runs at one "
+            f"{log.where}: {ensemble.problem}; {log.how_to_proceed}choose canonical runs at one "
             "temperature by --runs"
         )
     kelvin = temperature_K or ensemble.temperature_K
@@ -153,7 +153,7 @@ def _run_in(
     log = _with_totals(log, units, notes)
     script, pressure, timestep = log.script, ensemble.pressure, log.script.timestep
     traits = traits_of(script)
-    if log._is_integrated_twice:
+    if log.is_integrated_twice:
         traits |= {Trait.INTEGRATED_TWICE}
     if committee:
         log, energies_eV = _rerun(log, committee, members, notes)
@@ -192,15 +192,15 @@ def _run_in(
         exchange=exchange,
         damped=any(map(damps, script.fixes.values())),
         damping_time_fs=damping_time_fs(script),
-        _traits=traits,
-        _sampling=sampling,
-        _swap_trials=swap_trials(script),
+        traits=traits,
+        sampling=sampling,
+        swap_trials=swap_trials(script),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),
-        _masses=partial(masses_of, commands, Path(contents.paths[0]).absolute()),
-        _stages=Stages(() if exchange else find_stages(tables, log)),
-        _dump_steps=find_dump_steps(() if exchange else tables, log),
+        masses=partial(masses_of, commands, Path(contents.paths[0]).absolute()),
+        stages=Stages(() if exchange else find_stages(tables, log)),
+        dump_steps=find_dump_steps(() if exchange else tables, log),
     )
     if Trait.NO_ENERGY not in traits:
         run = with_driving_potential(run, reference, log, rerun=bool(committee))
@@ -212,9 +212,9 @@ def _run_in(
     if script.one_seed:
         doubts += (script.one_seed,)
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
-    run = replace(run, reference_name=name, doubts=doubts, _starts=starts)
+    run = replace(run, reference_name=name, doubts=doubts, starts=starts)
     run = add_momenta(add_held_atoms(with_swaps(run, script), script), script)
-    parts = [x for x in tables if x.number in log._numbers]
+    parts = [x for x in tables if x.number in log.numbers]
     if len({list_swaps(x.script) for x in parts}) > 1:
         columns = (_table(_with_totals(x, script.units, []), (x.path,), ()) for x in parts)
         pairs = zip(parts, columns, strict=True)
@@ -222,7 +222,7 @@ def _run_in(
             run, [(replace(run, table=own, steps=x.steps), x.script) for x, own in pairs]
         )
     if any(words[0] in ("create_box", "read_data") for words in commands):
-        run = replace(run, _dump_facts=partial(find_facts, commands, Path(contents.paths[0])))
+        run = replace(run, dump_facts=partial(find_facts, commands, Path(contents.paths[0])))
     run = assemble(run, discard, log.returns)
     return run if exchange else add_motions(run, _recover_displacements_A2(parts, run))
 
@@ -232,7 +232,7 @@ def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[st
 
     Their compute is usually defined after the equilibration, which is joined with the production.
     """
-    names = [name for name in run.roles._displacements if name in parts[-1].names]
+    names = [name for name in run.roles.displacements if name in parts[-1].names]
     if not names or any(map(run.table.has, names)):
         return {}
     moving = [*takewhile(lambda part: {*names} <= {*part.names}, reversed(parts))][::-1]

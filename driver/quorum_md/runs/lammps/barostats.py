@@ -17,7 +17,7 @@ _SCALED_WITH = {"xy": "y", "xz": "z", "yz": "z"}  # the edge that a fixed tilt f
 def list_pressures(fix: Fix, script: Script) -> dict[str, float]:
     """Return the pressure that a barostat keeps on each component of the cell, in LAMMPS's unit."""
     pressures: dict[str, float] = {}
-    for keyword, value in pairwise(fix.args if fix._has_role(Role.BAROSTAT) else ()):
+    for keyword, value in pairwise(fix.args if fix.has_role(Role.BAROSTAT) else ()):
         pressure = number_of(value, script.variables)
         if keyword in _COMPONENTS and pressure is not None:  # `couple xy` has no number
             pressures |= dict.fromkeys(_COMPONENTS[keyword], pressure)
@@ -30,12 +30,12 @@ def describe_cell_motion(script: Script) -> CellMotion:
     free: set[str] = set()
     coupled = ""
     scaled_with = {}
-    for fix in (x for x in script.fixes.values() if x._has_role(Role.BAROSTAT)):
+    for fix in (x for x in script.fixes.values() if x.has_role(Role.BAROSTAT)):
         free |= {*list_pressures(fix, script)}
         options = dict(pairwise(fix.args))
         edges = options.get("couple", "xyz" if "iso" in fix.args else "none")
         coupled = coupled if edges == "none" else edges
-        if fix._has_role(Role.INTEGRATOR) and not fix._has_role(Role.CONSTRAINT):
+        if fix.has_role(Role.INTEGRATOR) and not fix.has_role(Role.CONSTRAINT):
             scaled = (x for x in TILTS if options.get(f"scale{x}", "yes") in ON)
             scaled_with = {tilt: _SCALED_WITH[tilt] for tilt in scaled}
     is_additive = any(x.style == "press/langevin" for x in script.fixes.values())

@@ -60,12 +60,12 @@ def _by_runs(between: Sequence[ThermoTable], later: ThermoTable) -> Iterator[Cha
         if table.command in ("run", "") and len(table.values) == 1:  # `run 0` moves no atom
             continue
         for fix in table.script.fixes.values():
-            is_free = fix._has_role(Role.BAROSTAT | Role.RESHAPING)
+            is_free = fix.has_role(Role.BAROSTAT | Role.RESHAPING)
             if is_free and later.script.ensemble.constant_volume:
                 yield Change(f"{fix.name} of run {table.number} changed the box", True)
         if table.command not in ("run", "", later.command):
             yield Change(f"`{table.command}` (run {table.number}) moved the atoms", False)
-        elif table._is_integrated_twice and not later._is_integrated_twice:
+        elif table.is_integrated_twice and not later.is_integrated_twice:
             yield Change(f"run {table.number} integrated atoms twice", False)
         elif table.script.settings() != later.script.settings() or any(
             _by_fixes(table.script, later.script)
@@ -128,7 +128,7 @@ def _by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
     if len(judge_thermostats(earlier)) > len(judge_thermostats(later)):
         yield Change("the thermostat stopped counting held atoms", True)
     kinds = [(_on_ensemble, True), (_on_motion, False)]
-    if not earlier._cycle or earlier._cycle != later._cycle:
+    if not earlier.cycle or earlier.cycle != later.cycle:
         kinds.append((_on_arrangement, not (list_swaps(earlier) and list_swaps(later))))
     for effects, is_certain in kinds:
         ours, theirs = (
@@ -150,7 +150,7 @@ def _by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
 
 def _acts(fix: Fix) -> bool:
     """True if a fix moves atoms or applies forces."""
-    return not fix._has_role(Role.IDLE)
+    return not fix.has_role(Role.IDLE)
 
 
 def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
@@ -160,13 +160,13 @@ def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
     args = [_value(word, script) for word in fix.args]
     if fix.style.startswith("rigid"):
         yield "rigid", fix.group, *args[:1]
-    elif fix._has_role(Role.INTEGRATOR) and (fix.is_thermostat or fix._has_role(Role.ISOLATED)):
+    elif fix.has_role(Role.INTEGRATOR) and (fix.is_thermostat or fix.has_role(Role.ISOLATED)):
         yield "moves", fix.group
-    elif fix._has_role(Role.MONTE_CARLO):
-        yield fix.style, fix.group, *(_value(word, script) for word in fix._moved_atoms)
+    elif fix.has_role(Role.MONTE_CARLO):
+        yield fix.style, fix.group, *(_value(word, script) for word in fix.moved_atoms)
     elif not fix.is_thermostat:
         yield fix.style, fix.group, *args
-    for place, word in enumerate(fix.args) if fix._has_role(Role.BAROSTAT) else ():
+    for place, word in enumerate(fix.args) if fix.has_role(Role.BAROSTAT) else ():
         if word in (*PRESSURE_KEYWORDS, "xy", "xz", "yz", "couple"):
             yield word, *args[place + 1 : place + 2]
 
@@ -174,7 +174,7 @@ def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
 def _on_arrangement(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
     """The atoms that a canonical swap exchanges."""
     if is_canonical_swap(fix):
-        yield fix.style, fix.group, *(_value(x, script) for x in fix._moved_atoms)
+        yield fix.style, fix.group, *(_value(x, script) for x in fix.moved_atoms)
 
 
 def _on_motion(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:

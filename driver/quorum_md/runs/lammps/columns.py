@@ -102,7 +102,7 @@ def inherit_roles(roles: ColumnRoles, script: Script) -> ColumnRoles:
         extended[role] = tuple(dict.fromkeys((*getattr(roles, role), *users)))
     inherited = {name for names in extended.values() for name in names}
     inherited -= {name for role in _PASSED_ON for name in getattr(roles, role)}
-    return replace(roles, **extended, _inherited=tuple(sorted(inherited)))
+    return replace(roles, **extended, inherited=tuple(sorted(inherited)))
 
 
 def _refers_to(word: str, names: tuple[str, ...]) -> bool:
@@ -154,9 +154,9 @@ def traits_of(script: Script) -> frozenset[Trait]:
         Trait.SHARED_KICKS: any(map(shares_kicks, fixes)),
         Trait.MASSLESS_SITES: any("tip4p" in word.split("/") for word in script.pair_style),
         Trait.TRUNCATED_COULOMB: any(map(_TRUNCATED.search, script.pair_style)),
-        Trait.OPEN_BOUNDARY: script._is_open,
+        Trait.OPEN_BOUNDARY: script.is_open,
         Trait.SWAPS: any(fix.style in SWAP_STYLES for fix in fixes),
-        Trait.SEVERAL_TYPES: script._n_types != 1,
+        Trait.SEVERAL_TYPES: script.n_types != 1,
     }
     return frozenset(trait for trait in found if found[trait])
 
@@ -185,9 +185,9 @@ def roles_of(script: Script) -> ColumnRoles:
     return replace(
         inherit_roles(vocabulary(script), script),
         accumulated=accumulated(script),
-        _block_averages=list_block_averages(script),
-        _displacements=tuple(displacements),
-        _accepted_swaps=tuple(f"{name}[{_ACCEPTED[style]}]" for name, style in swaps.items()),
-        _point_dipoles=users_of({name for name, x in computes.items() if x[0] == "dipole"}, script),
-        _wandering=users_of({*wandering, *swaps}, script),
+        block_averages=list_block_averages(script),
+        displacements=tuple(displacements),
+        accepted_swaps=tuple(f"{name}[{_ACCEPTED[style]}]" for name, style in swaps.items()),
+        point_dipoles=users_of({name for name, x in computes.items() if x[0] == "dipole"}, script),
+        wandering=users_of({*wandering, *swaps}, script),
     )

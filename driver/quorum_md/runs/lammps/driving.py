@@ -52,7 +52,7 @@ def with_driving_potential(
         potential
     ==  ===================================================  ================================
     """
-    if stated == "mean" and log.script._member_kind == ONE_DRIVES and not rerun:
+    if stated == "mean" and log.script.member_kind == ONE_DRIVES and not rerun:
         raise QuorumError(f"{log.path}: a member drove it, not the mean; leave out --driven-by")
     energies = _Energies(run, stated, log, rerun)
     run = replace(run, reference=energies.candidate, reference_name=str(energies.candidate))
@@ -77,7 +77,7 @@ def _refuse_members_of_trials(run: Run, energies: _Energies) -> None:
     script = energies.log.script
     if not script.member_columns or energies.potential_eV is None:
         return
-    is_kept = bool(script._member_kind) and not script.is_external(script.members)
+    is_kept = bool(script.member_kind) and not script.is_external(script.members)
     is_part = bool(script.other_styles()) and not energies.whole
     differs = not energies.is_candidate(run, energies.potential_eV)
     causes = {}
@@ -129,7 +129,7 @@ class _Energies:
         if self.weights is not None:
             return self._run.energies_eV @ self.weights
         script = self.log.script
-        if not script._has_charges:
+        if not script.has_charges:
             return self._column_eV(script.members)
         # such a model has no baseline; the mean is needed only where it cannot be checked
         return (
@@ -239,7 +239,7 @@ def _compared(run: Run, energies: _Energies) -> Run:
         parts = zip(weights, log.script.member_columns, strict=True)
         terms = (f"{weight:.3g} {column}" for weight, column in parts if weight)
         return run.with_note(f"{DRIVING} drove the run: {' + '.join(terms)}")
-    if log.script._member_kind == ONE_DRIVES:
+    if log.script.member_kind == ONE_DRIVES:
         return run.with_note("one member drove the run; averages are reweighted to the mean of all")
     return run.with_note(
         f"the mean of the members differs from what drove the run by {rms_eV:.3g} eV (rms): a "

@@ -105,7 +105,7 @@ def find_dump_steps(tables: Sequence[ThermoTable], averaged: ThermoTable) -> Dum
             dumps.follow(words)
         for file, schedule in dumps.list_open():
             spans = written.setdefault(file, [])
-            if table.number in averaged._numbers:
+            if table.number in averaged.numbers:
                 spans += schedule.list_steps(int(table.steps[0]), int(table.steps[-1]))
             if schedule.keeps_earlier:
                 keeping.add(file)
@@ -138,7 +138,7 @@ def find_stages(tables: Sequence[ThermoTable], averaged: ThermoTable) -> tuple[S
     stages = []
     for group in groups:
         numbers = {table.number for table in group}
-        own = numbers & {*averaged._numbers}
+        own = numbers & {*averaged.numbers}
         stage = Stage(
             last_run=max(own or numbers),
             first_step=int(group[0].steps[0]),

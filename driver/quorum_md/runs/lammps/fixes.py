@@ -106,7 +106,7 @@ def add_bias_units(run: Run, script: Script) -> Run:
 
 def _describe_hard_wall(fix: Fix, script: Script) -> Bias:
     """A hard wall as a bias. At rest it has the energy 0, so that the energies lack nothing."""
-    formulas = {word: script._expand(word) for word in fix.args if word.startswith("v_")}
+    formulas = {word: script.expand(word) for word in fix.args if word.startswith("v_")}
     is_at_rest = not any(map(_MAY_VARY.search, formulas.values()))
     name = fix.name if is_at_rest else f"{fix.name}, which may move,"
     definition = " ".join(formulas.get(word, word) for word in fix.args)
@@ -130,9 +130,9 @@ def find_unsupported(
     found: list[Unsupported] = []
     for fix in script.fixes.values():
         found += _check_table(fix, script)
-        if fix._has_role(Role.THERMOSTAT):
+        if fix.has_role(Role.THERMOSTAT):
             found += _check_thermostat(fix, script)
-        if fix._has_role(Role.BAROSTAT):
+        if fix.has_role(Role.BAROSTAT):
             found += _check_barostat(fix, script)
         if fix.adds_energy:
             found += _check_potential(fix, script, f"f_{fix.identity}" in columns)
@@ -142,7 +142,7 @@ def find_unsupported(
             found += _check_centring(fix, script)
         if fix.style == "hmc":
             found += _check_hmc(fix, script, steps)
-        if fix._has_role(Role.CHARGES) and fix._row.support is Support.HARMLESS:
+        if fix.has_role(Role.CHARGES) and fix.row.support is Support.HARMLESS:
             found += _check_charges(fix, script)
     return tuple(found)
 
@@ -152,7 +152,7 @@ def _report(fix: Fix, predicate: str, remedy: str = "run without it") -> Unsuppo
 
 
 def _list_fixes(script: Script, roles: Role) -> list[Fix]:
-    return [fix for fix in script.fixes.values() if fix._has_role(roles)]
+    return [fix for fix in script.fixes.values() if fix.has_role(roles)]
 
 
 def _is_later(fix: Fix, other: Fix, script: Script) -> bool:
@@ -163,22 +163,22 @@ def _is_later(fix: Fix, other: Fix, script: Script) -> bool:
 
 def _check_table(fix: Fix, script: Script) -> Iterator[Unsupported]:
     """Find the style of a fix if it is unsupported, and its unsupported keywords."""
-    if fix._row.support is Support.UNSUPPORTED:
-        yield _report(fix, fix._row.meaning)
+    if fix.row.support is Support.UNSUPPORTED:
+        yield _report(fix, fix.row.meaning)
     for keyword, value in pairwise(fix.args):
-        meaning = fix._row.unsupported_keywords.get(keyword)
+        meaning = fix.row.unsupported_keywords.get(keyword)
         if meaning and value != "no" and number_of(value, script.variables) != 0:
             yield Unsupported(keyword, f"`{keyword}` of {fix.name} {meaning}")
 
 
 def _varies_by_atom(word: str, script: Script) -> bool:
-    return word in script._atom_variables and number_of(word, script.variables) is None
+    return word in script.atom_variables and number_of(word, script.variables) is None
 
 
 def _check_thermostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
     if any(_varies_by_atom(word, script) for word in fix.args):
         yield _report(fix, "gives each atom a temperature of its own", "give it one temperature")
-    if script.computes.get(script._thermometers.get(fix.identity, ""), ("",))[0] == "temp/ramp":
+    if script.computes.get(script.thermometers.get(fix.identity, ""), ("",))[0] == "temp/ramp":
         yield _report(fix, "keeps up the flow of a compute temp/ramp", "take compute temp")
     for other in _list_fixes(script, Role.CONSTRAINT) if fix.style == "gle" else ():
         if other.style != "enforce2d":
@@ -191,7 +191,7 @@ def _check_barostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
     if not _has_all_atoms(fix.group if group == "partial" else group, script):
         fact = f"`dilate` of {fix.name} scales some atoms, but takes the pressure of all"
         yield Unsupported("dilate", fact)
-    compute = script._barometers.get(fix.identity, "")
+    compute = script.barometers.get(fix.identity, "")
     style, *args = script.computes.get(compute, ("",))
     is_partial = len(args) > 1 or args == ["NULL"]
     if style == "pressure" and is_partial and fix.style != "press/langevin":
@@ -212,8 +212,8 @@ def _check_barostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 def _has_all_atoms(group: str, script: Script) -> bool:
     """Return whether a group is known to have all atoms."""
-    sets = script._groups.sets
-    return group in sets and script._groups.bound([sets["all"] & ~sets[group]])[1] < 0.5
+    sets = script.groups.sets
+    return group in sets and script.groups.bound([sets["all"] & ~sets[group]])[1] < 0.5
 
 
 def _check_potential(fix: Fix, script: Script, is_printed: bool) -> Iterator[Unsupported]:
@@ -246,14 +246,14 @@ def _check_holding(fix: Fix, script: Script) -> Iterator[Unsupported]:
     forces = [word for word in fix.args[:3] if word != "NULL"] if fix.style == "setforce" else []
     if any(number_of(word, script.variables) != 0 for word in forces):
         yield _report(fix, "sets forces other than 0")
-    velocities = script._velocities.get(fix.group, ()) if fix.style == "setforce" else ()
+    velocities = script.velocities.get(fix.group, ()) if fix.style == "setforce" else ()
     speeds = [number_of(x, {}) for k, x in enumerate(velocities) if k in find_held_axes(fix)]
     if any(speeds) and is_integrated(fix, "all", script):
         yield _report(fix, "lets its atoms move on at the speed of `velocity`", "set that to 0")
     for bath in _list_fixes(script, Role.FRICTION):
         # fix langevin adds forces, which a later fix removes; the others change velocities
         is_removed = bath.style.startswith("langevin") and _is_later(fix, bath, script)
-        is_selective = bath.identity in script._thermometers
+        is_selective = bath.identity in script.thermometers
         if not (is_removed or is_selective) and is_integrated(fix, bath.group, script):
             remedy = f"give fix {bath.identity} the group of the other atoms"
             yield _report(fix, f"does not hold its atoms against the noise of {bath.name}", remedy)
@@ -314,7 +314,7 @@ def _check_charges(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 def damps(fix: Fix) -> bool:
     """True for a thermostat with friction on each atom, or on each rigid body."""
-    return fix._has_role(Role.FRICTION) or fix._has_langevin
+    return fix.has_role(Role.FRICTION) or fix.has_langevin
 
 
 def shares_kicks(fix: Fix) -> bool:
@@ -327,7 +327,7 @@ def shares_kicks(fix: Fix) -> bool:
 def damping_time(fix: Fix, script: Script) -> float | None:
     """Shortest damping time of a fix that `damps`, in the units of the log; None if unknown."""
     args = fix.args
-    place = args.index("langevin") + 3 if fix._has_langevin else fix._row.damping
+    place = args.index("langevin") + 3 if fix.has_langevin else fix.row.damping
     is_given = place is not None and place < len(args)
     time = number_of(args[place or 0], script.variables) if is_given else None
     # `scale TYPE RATIO` multiplies the time for one type of atoms
@@ -353,16 +353,16 @@ def describe_sampling(
     fixes = script.fixes.values()
     free_edges = {edge for fix in fixes for edge in moving_edges(fix)}
     unsupported = find_unsupported(script, steps, columns)
-    has_moves = any(fix._has_role(Role.MONTE_CARLO) for fix in fixes)
+    has_moves = any(fix.has_role(Role.MONTE_CARLO) for fix in fixes)
     may_integrate = any(
-        fix._has_role(Role.INTEGRATOR) or fix._row.support is Support.UNSUPPORTED for fix in fixes
+        fix.has_role(Role.INTEGRATOR) or fix.row.support is Support.UNSUPPORTED for fix in fixes
     )
-    heating = (x for x in fixes if x._has_role(Role.SWAPS) and ("ke", "no") in pairwise(x.args))
+    heating = (x for x in fixes if x.has_role(Role.SWAPS) and ("ke", "no") in pairwise(x.args))
     return Sampling(
         fixed_edges="".join(x for x in EDGES if x not in free_edges) if free_edges else "",
         has_momenta=may_integrate or not has_moves,
         states_temperature=script.ensemble.temperature_K is not None,
-        moves_after_energies="" if script._follows_moves else _name_late_moves(script),
+        moves_after_energies="" if script.follows_moves else _name_late_moves(script),
         heating_moves=next((fix.name for fix in heating), ""),
         unsupported=unsupported,
     )

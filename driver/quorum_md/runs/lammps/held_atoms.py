@@ -41,25 +41,25 @@ def add_held_atoms(run: Run, script: Script) -> Run:
     every = _count(script, "", "all")
     if every is None or not every.held[1]:
         return run
-    printed = _count(script, script._thermometers.get("", "thermo_temp"), "all") or every
+    printed = _count(script, script.thermometers.get("", "thermo_temp"), "all") or every
     moving_part = 1 - printed.held[1] / printed.total if 0 < printed.total < math.inf else 0.0
     doubts = (*run.doubts, *judge_thermostats(script))
-    traits = run._traits | {Trait.HELD_ATOMS}
-    return replace(run, doubts=doubts, _traits=traits, _moving_part=moving_part)
+    traits = run.traits | {Trait.HELD_ATOMS}
+    return replace(run, doubts=doubts, traits=traits, moving_part=moving_part)
 
 
 def judge_thermostats(script: Script) -> list[Reason]:
     """Return a reason for each thermostat that overheats the moving atoms."""
     reasons = []
     for fix in (x for x in script.fixes.values() if _GLOBAL_THERMOSTAT.match(x.style)):
-        compute = script._thermometers.get(fix.identity, f"{fix.identity}_temp")
+        compute = script.thermometers.get(fix.identity, f"{fix.identity}_temp")
         count = _count(script, compute, "all" if fix.style.startswith("npt") else fix.group)
         if count is None:
             continue
         ratio = (count.total - count.subtracted) / max(count.total - count.held[0], 1)
         # a restart file does not show the sizes of its groups
         is_unknown = count.has_all_held and count.held[1] >= count.total and not count.held[0]
-        if ratio > _HOTTER_DOUBTFUL or (is_unknown and compute not in script._extra_dof):
+        if ratio > _HOTTER_DOUBTFUL or (is_unknown and compute not in script.extra_dof):
             excess = "" if is_unknown else f"{100 * (ratio - 1):.0f} % "
             fact = f"{fix.name} counts held atoms, so the others are {excess}too hot if those rest"
             advice = (
@@ -79,9 +79,9 @@ def has_held_atoms(script: Script) -> bool:
 
 def is_integrated(holding: Fix, group: str, script: Script) -> bool:
     """Return whether an integrator is known to move atoms that a fix holds, within a group."""
-    moved = [x.group for x in script.fixes.values() if x._has_role(Role.INTEGRATOR)]
+    moved = [x.group for x in script.fixes.values() if x.has_role(Role.INTEGRATOR)]
     names = [holding.group, group, *moved]
-    groups = script._groups.add_unknown(names)
+    groups = script.groups.add_unknown(names)
     if not {*names} <= groups.sets.keys():
         return False
     own = groups.sets[holding.group]
@@ -100,18 +100,18 @@ def find_held_axes(fix: Fix) -> list[int]:
 def _count(script: Script, compute: str, default_group: str) -> _Count | None:
     """Count the degrees of freedom of a compute; None if the commands do not tell them."""
     fixes = script.fixes.values()
-    moved = [x.group for x in fixes if x._has_role(Role.INTEGRATOR)] or ["all"]
+    moved = [x.group for x in fixes if x.has_role(Role.INTEGRATOR)] or ["all"]
     holding = [x for x in fixes if find_held_axes(x)]
     style, *flags = script.computes.get(compute, ("temp",))
     is_plane = any(x.style == "enforce2d" for x in fixes)
     is_plain = style in ("temp", "temp/com", "temp/partial") and not is_plane
     if not is_plain or ("all" in moved and not holding):
         return None
-    group = script._compute_groups.get(compute, default_group)
+    group = script.compute_groups.get(compute, default_group)
     # the atoms of a region are a selection of unknown size
     regions = [f"region of {x.name}" if "region" in x.args else "all" for x in holding]
     names = [group, *moved, *regions, *(x.group for x in holding)]
-    groups = script._groups.add_unknown(names)
+    groups = script.groups.add_unknown(names)
     sets = groups.sets
     if not {*names} <= sets.keys():
         return None
@@ -125,7 +125,7 @@ def _count(script: Script, compute: str, default_group: str) -> _Count | None:
     counted = [x & sets[group] for x in held.values()]
     return _Count(
         len(held) * groups.bound([sets[group]])[1],
-        len(held) / 3 * script._extra_dof.get(compute, 3),
+        len(held) / 3 * script.extra_dof.get(compute, 3),
         groups.bound(counted),
         bool(holding) and any(counted) and counted == [*held.values()],
     )
@@ -137,18 +137,18 @@ def _count(script: Script, compute: str, default_group: str) -> _Count | None:
 
 def add_momenta(run: Run, script: Script) -> Run:
     """Return a run with the heat capacity of its momenta, if its fixes are known."""
-    if not script.fixes or not run._sampling.has_momenta:
+    if not script.fixes or not run.sampling.has_momenta:
         return run
-    return replace(run, _momenta=_count_momenta(run, script))
+    return replace(run, momenta=_count_momenta(run, script))
 
 
 def _count_momenta(run: Run, script: Script) -> Momenta:
     styles = [fix.style for fix in script.fixes.values()]
-    if any(fix._has_role(Role.SHAPED) for fix in script.fixes.values()):
+    if any(fix.has_role(Role.SHAPED) for fix in script.fixes.values()):
         return UNKNOWN
     # an unknown fix may be a constraint, which the kinetic energy would show
     is_constrained = any(
-        fix._has_role(Role.CONSTRAINT) or fix._row is UNKNOWN_STYLE for fix in script.fixes.values()
+        fix.has_role(Role.CONSTRAINT) or fix.row is UNKNOWN_STYLE for fix in script.fixes.values()
     )
     every = _count(script, "", "all")
     fewest_held, most_held = map(float, every.held if every else (0, 0))
@@ -159,7 +159,7 @@ def _count_momenta(run: Run, script: Script) -> Momenta:
     is_held_known = most_held - fewest_held < 0.5
     if is_held_known and not is_constrained:
         return Momenta(FREE.capacity_kB - most_held / (2 * run.n_atoms))
-    compute = script._thermometers.get("", "thermo_temp")
+    compute = script.thermometers.get("", "thermo_temp")
     kinetic_eV = _find_kinetic_eV(run, script)
     if kinetic_eV is None or not _has_all_moving(script, compute):
         return UNKNOWN
@@ -169,7 +169,7 @@ def _count_momenta(run: Run, script: Script) -> Momenta:
         return measured
     # LAMMPS has subtracted the constraints and the centre of mass, but not the held atoms
     n_degrees = 2 * kinetic_eV.mean() / thermal_energy_eV(temperature.values.mean())
-    n_degrees += script._extra_dof.get(compute, 2 if "enforce2d" in styles else 3)
+    n_degrees += script.extra_dof.get(compute, 2 if "enforce2d" in styles else 3)
     if printed := _count(script, compute, "all"):
         n_degrees -= printed.held[1]
     counted = Momenta(round(n_degrees) / (2 * run.n_atoms))
@@ -181,7 +181,7 @@ def _has_all_moving(script: Script, compute: str) -> bool:
     """Return whether a compute has the kinetic energy of all atoms that move."""
     if script.computes.get(compute, ("temp",))[0] not in ("temp", "temp/com"):
         return False
-    if script._compute_groups.get(compute, "all") == "all":
+    if script.compute_groups.get(compute, "all") == "all":
         return True
     own, every = (_count(script, name, "all") for name in (compute, ""))
     return bool(own and every and own.total - own.held[1] > every.total - every.held[0] - 0.5)

@@ -122,9 +122,9 @@ class ThermoTable:
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
     departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
     unread: str = ""  # the reason why it has no rows, with advice
-    _numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
-    _is_integrated_twice: bool = False  # by a warning of LAMMPS
-    _is_cut_off: bool = False  # the log ends within it, as LAMMPS still runs or was stopped
+    numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
+    is_integrated_twice: bool = False  # by a warning of LAMMPS
+    is_cut_off: bool = False  # the log ends within it, as LAMMPS still runs or was stopped
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -141,9 +141,9 @@ class ThermoTable:
         return f"run {self.number} ({self.path}, line {self.line})"
 
     @property
-    def _how_to_proceed(self) -> str:
+    def how_to_proceed(self) -> str:
         """The first advice if the run cannot be averaged; "" unless the log ends within it."""
-        return "the log ends within this run, so let LAMMPS go on, or " if self._is_cut_off else ""
+        return "the log ends within this run, so let LAMMPS go on, or " if self.is_cut_off else ""
 
     def joined(self, tables: Sequence[ThermoTable], rows: list[NDArray[np.bool_]]) -> ThermoTable:
         """This table with selected rows of several tables, in the columns that all have."""
@@ -217,9 +217,9 @@ def read_script_of_state(path: PathLike) -> Script:
         if match := SIZE_LINE.match(line):
             script = after(script, (SIZE, *match.groups()), seen_table=False)
         elif script.continues and (match := _ATOMS.match(line)):
-            script = replace(script, _groups=script._groups.with_size("all", int(match[1])))
+            script = replace(script, groups=script.groups.with_size("all", int(match[1])))
         elif match := _BOX.match(line):
-            script = replace(script, _cell_A=_parse_cell_A(*match.groups("0 0 0")))
+            script = replace(script, cell_A=_parse_cell_A(*match.groups("0 0 0")))
         elif words[0] in _COMMANDS and "$" not in "".join(words):
             script = after(script, words, seen_table=False)
     return script
@@ -322,7 +322,7 @@ class _Reader:
                     self._take(place, line, words)
         n_ended = len(self.tables)
         self._close()
-        self.tables[n_ended:] = [replace(x, _is_cut_off=True) for x in self.tables[n_ended:]]
+        self.tables[n_ended:] = [replace(x, is_cut_off=True) for x in self.tables[n_ended:]]
 
     def forget_rows(self) -> bool:
         """Drop the tables and keep their commands; returns True if these set up a system."""
@@ -373,7 +373,7 @@ class _Reader:
             self._close()
             self.setup_line = place
         elif not len(self.rows) and (header := self.headings.columns_in(line))[0]:
-            self._open(*header, place)
+            self.open(*header, place)
         elif self.setup_line and _PART_OF_ROW.match(line):
             self.has_numbers = True
 
@@ -426,10 +426,10 @@ class _Reader:
             return
         names, shown = self.headings.names_of(record[6::3])
         if self.table is None:
-            self._open(("Step", "CPU", *names), ("Step", "CPU", *shown), self.record_line)
+            self.open(("Step", "CPU", *names), ("Step", "CPU", *shown), self.record_line)
         self._keep(" ".join(record[2::3]), self.record_line)
 
-    def _open(self, names: Words, shown: Words, place: int) -> None:
+    def open(self, names: Words, shown: Words, place: int) -> None:
         """Begin a table with the header at a line."""
         aliases = {new: name for name, new in zip(names, shown, strict=True) if new not in names}
         self.table = ThermoTable(
@@ -440,7 +440,7 @@ class _Reader:
             names,
             np.empty(0),
             aliases=aliases,
-            _is_integrated_twice=self.is_integrated_twice,
+            is_integrated_twice=self.is_integrated_twice,
         )
         self.rows, self.others = NumberRows(self.path, "", len(names)), array("q")
         self.interval_now, self.first_step = self.interval, self.step
@@ -574,8 +574,8 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
                 for n, x in columns.items()
             }
             formulas = {name: str(state.variables.get(name, "")) for name in columns}
-            groups = state._groups.with_size("all", table.n_atoms)
-            script = replace(state, variables=variables, formulas=formulas, _groups=groups)
+            groups = state.groups.with_size("all", table.n_atoms)
+            script = replace(state, variables=variables, formulas=formulas, groups=groups)
             script = read_plumed_fixes(script, table.path)
             if not _has_timestep(table, script.timestep):
                 script = replace(script, timestep=None)

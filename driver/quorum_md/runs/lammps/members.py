@@ -101,7 +101,7 @@ def member_energies_eV(log: ThermoTable) -> Array:
     energies: Array = np.take(log.values, [log.names.index(name) for name in names], axis=1)
     energies += _sum_other_styles(log)
     energies *= unit_eV
-    if log.script._member_kind == ALL_WEIGHTS:
+    if log.script.member_kind == ALL_WEIGHTS:
         return restore_mark(energies, max(last_digit_eV(log, name) for name in names))
     return energies
 

@@ -78,44 +78,44 @@ class Fix:
         return f"fix {self.identity} ({self.style})"
 
     @property
-    def _row(self) -> FixStyle:
+    def row(self) -> FixStyle:
         """The row of its style in the table."""
         return FIX_STYLES.get(self.style, UNKNOWN_STYLE)
 
-    def _has_role(self, roles: Role) -> bool:
+    def has_role(self, roles: Role) -> bool:
         """Return whether its style has any of some roles."""
-        return bool(roles & self._row.roles)
+        return bool(roles & self.row.roles)
 
     @property
     def is_thermostat(self) -> bool:
-        return self._has_role(Role.THERMOSTAT | Role.BAROSTAT) or self._has_langevin
+        return self.has_role(Role.THERMOSTAT | Role.BAROSTAT) or self.has_langevin
 
     @property
-    def _has_langevin(self) -> bool:
+    def has_langevin(self) -> bool:
         """True for rigid bodies with a thermostat of their own."""
         return self.style.startswith("rigid") and "langevin" in self.args
 
     @property
     def is_idle(self) -> bool:
         """True if the fix neither keeps a temperature nor changes the energy."""
-        return self._has_role(Role.IDLE) or self.style in ("nve", "external")
+        return self.has_role(Role.IDLE) or self.style in ("nve", "external")
 
     @property
     def adds_energy(self) -> bool:
         """True if the fix applies a potential and reports its energy."""
-        return self._has_role(Role.ENERGY)
+        return self.has_role(Role.ENERGY)
 
     @property
     def is_bias(self) -> bool:
         """True if the fix applies a potential that is not part of a force field."""
         if self.style in ("quorum/swap", "atom/swap"):  # with chemical potentials
             return not {"sgc", "vcsgc", "mu"}.isdisjoint(self.args)
-        return self._has_role(Role.BIAS)
+        return self.has_role(Role.BIAS)
 
     @property
-    def _moved_atoms(self) -> Words:
+    def moved_atoms(self) -> Words:
         """The arguments of a Monte Carlo fix from its temperature on: no rate and no seed."""
-        return self.args[self._row.temperature :]
+        return self.args[self.row.temperature :]
 
 
 @dataclass(frozen=True)
@@ -152,23 +152,23 @@ class Script:
     formulas: dict[str, str] = field(default_factory=dict)  # of the variables that are columns
     # units and time step in restart files, by their names; "" stands for those of the last process
     restarts: dict[str, tuple[str | None, float | None]] = field(default_factory=dict)
-    _has_charges: bool = False  # the members hold the energy of kspace_style, but their scalar not
-    _member_scale: float = 1.0  # as in `quorum import --member --scale`
-    _is_open: bool = False  # a direction is not periodic
-    _n_types: int = 0  # of atoms, as far as create_box and mass show it
-    _member_kind: str = ""  # as the engine states it, see `runs.members`
-    _groups: Groups = field(default_factory=Groups)
-    _compute_groups: dict[str, str] = field(default_factory=dict)  # by the ID of the compute
+    has_charges: bool = False  # the members hold the energy of kspace_style, but their scalar not
+    member_scale: float = 1.0  # as in `quorum import --member --scale`
+    is_open: bool = False  # a direction is not periodic
+    n_types: int = 0  # of atoms, as far as create_box and mass show it
+    member_kind: str = ""  # as the engine states it, see `runs.members`
+    groups: Groups = field(default_factory=Groups)
+    compute_groups: dict[str, str] = field(default_factory=dict)  # by the ID of the compute
     # the compute temp of each fix that was given another one, and under "" that of thermo output
-    _thermometers: dict[str, str] = field(default_factory=dict)
-    _extra_dof: dict[str, float] = field(default_factory=dict)  # by the ID of the compute
-    _cycle: int = 0  # the same for all runs whose swaps take turns; see `swaps`
-    _follows_moves: bool = False  # rows have the members from after the moves of fix sgcmc
-    _barometers: dict[str, str] = field(default_factory=dict)  # as `_thermometers`, of pressures
+    thermometers: dict[str, str] = field(default_factory=dict)
+    extra_dof: dict[str, float] = field(default_factory=dict)  # by the ID of the compute
+    cycle: int = 0  # the same for all runs whose swaps take turns; see `swaps`
+    follows_moves: bool = False  # rows have the members from after the moves of fix sgcmc
+    barometers: dict[str, str] = field(default_factory=dict)  # as `thermometers`, of pressures
     _regions: dict[str, Words] = field(default_factory=dict)  # (style, *args) by ID
-    _atom_variables: frozenset[str] = frozenset()  # those of `variables` with a value for each atom
-    _velocities: dict[str, Words] = field(default_factory=dict)  # of `velocity … set`, by group
-    _cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) with which a state of `quorum remd` began
+    atom_variables: frozenset[str] = frozenset()  # those of `variables` with a value for each atom
+    velocities: dict[str, Words] = field(default_factory=dict)  # of `velocity … set`, by group
+    cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) with which a state of `quorum remd` began
 
     @property
     def factors(self) -> LammpsUnits:
@@ -201,7 +201,7 @@ class Script:
         ours = ("zero", "none") if self.is_external(self.members) else ("quorum",)
         style = self.pair_style[0]
         pair = () if style in ours else (f"pair_style {style}",)
-        others = (x for x in self.others if not (self._has_charges and x.startswith("kspace")))
+        others = (x for x in self.others if not (self.has_charges and x.startswith("kspace")))
         return tuple(dict.fromkeys((*pair, *others)))
 
     def settings(self) -> tuple[object, ...]:
@@ -219,7 +219,7 @@ class Script:
             words += fix.args if fix.style in ("adapt", "adapt/fep") else ()
         return list(dict.fromkeys(word for word in words if word[:2] == "v_"))
 
-    def _expand(self, variable: str) -> str:
+    def expand(self, variable: str) -> str:
         """The value or formula of a variable, followed by those of all variables that it uses."""
         names = [variable]
         for name in names:
@@ -246,7 +246,7 @@ class Script:
         """A note if two fixes draw the same random numbers, which makes averages wrong; or ""."""
         first: dict[Words, Fix] = {}
         for fix in self.fixes.values():
-            seed = () if fix._row.seed is None else fix.args[fix._row.seed :][:1]
+            seed = () if fix.row.seed is None else fix.args[fix.row.seed :][:1]
             if seed and (other := first.setdefault((fix.style, *seed), fix)) is not fix:
                 fact = f"{fix.name} has the random numbers of {other.name}"
                 return Reason(Kind.WRONG_ENSEMBLE, fact, "give it another seed")
@@ -277,29 +277,29 @@ class Script:
                 problems.append(f"{thermostat} is at {kelvin:g} K, but {name} at {other:g} K")
         followed = {"the potential": self._scales()}
         for fix in fixes:
-            if fix._has_role(Role.THERMOSTAT | Role.MONTE_CARLO) or fix.is_bias:
+            if fix.has_role(Role.THERMOSTAT | Role.MONTE_CARLO) or fix.is_bias:
                 followed[fix.name] = self._list_variables(fix)
         for name, words in followed.items():
             for word in dict.fromkeys(words):
                 value = self.variables.get(word)
-                if OF_TIME.search(self._expand(word)):
+                if OF_TIME.search(self.expand(word)):
                     problems.append(f"{name} follows {word} ({value})")
                 elif name == "the potential" and not isinstance(value, float):
                     problems.append(f"{name} follows {word}: add {word} to thermo_style")
                 elif not isinstance(value, float):
                     notes.append(f"{name} follows {word}, which is assumed constant")
-        moving = [x for x in fixes if x._has_role(Role.INTEGRATOR) and x._has_role(Role.ISOLATED)]
+        moving = [x for x in fixes if x.has_role(Role.INTEGRATOR) and x.has_role(Role.ISOLATED)]
         others = [fix for fix in fixes if not (fix.is_idle or fix.is_bias)]
-        if moving and all(x._has_role(Role.ISOLATED) and not x._has_langevin for x in others):
-            mover = max(moving, key=lambda fix: fix._has_role(Role.BAROSTAT))
-            quantity = "enthalpy" if mover._has_role(Role.BAROSTAT) else "energy"
+        if moving and all(x.has_role(Role.ISOLATED) and not x.has_langevin for x in others):
+            mover = max(moving, key=lambda fix: fix.has_role(Role.BAROSTAT))
+            quantity = "enthalpy" if mover.has_role(Role.BAROSTAT) else "energy"
             problems.append(
                 f"was run at constant {quantity} (fix {mover.style} without a thermostat)"
             )
         return Ensemble(
             kelvin if temperatures else None,
             pressures.pop() if len(pressures) == 1 and not has_shear else None,
-            not any(fix._has_role(Role.BAROSTAT) for fix in fixes) if self.fixes else None,
+            not any(fix.has_role(Role.BAROSTAT) for fix in fixes) if self.fixes else None,
             next(iter(problems), ""),
             tuple(notes),
         )
@@ -309,27 +309,27 @@ def another_process(s: Script) -> Script:
     """Settings that a new process may restore from the restart file of an earlier one."""
     s = replace(s, process=s.process + 1, continues=False, echoed=False)
     s = replace(s, restarts={"": (s.units, s.timestep)})
-    return replace(s, fixes={}, computes={}, others=(), norm=None, _velocities={})
+    return replace(s, fixes={}, computes={}, others=(), norm=None, velocities={})
 
 
 def after(s: Script, words: Words, seen_table: bool) -> Script:
     """Settings after one command. Changes of the system count only after the first table."""
     if words[0] == "LAMMPS":
-        s = replace(s, _follows_moves=False)
-        return replace(another_process(s), models={}, _member_scale=1.0, _member_kind="")
+        s = replace(s, follows_moves=False)
+        return replace(another_process(s), models={}, member_scale=1.0, member_kind="")
     if words[0] == MODEL:
         return replace(s, models={**s.models, words[1]: words[2]})
     if words[0] == CHARGES:
-        return replace(s, _has_charges=True)
+        return replace(s, has_charges=True)
     if words[0] == AFTER_MOVES:
-        return replace(s, _follows_moves=True)
+        return replace(s, follows_moves=True)
     if words[0] == STATEMENT:
-        return replace(s, _member_kind=words[1])
+        return replace(s, member_kind=words[1])
     if words[0] == SCALED:
-        return replace(s, _member_scale=number_of(words[1], {}) or 1.0)
+        return replace(s, member_scale=number_of(words[1], {}) or 1.0)
     if words[0] == SIZE:
-        return replace(s, _groups=s._groups.follow(words))
-    s = _with_box(replace(s, echoed=True, _groups=s._groups.follow(words)), words)
+        return replace(s, groups=s.groups.follow(words))
+    s = _with_box(replace(s, echoed=True, groups=s.groups.follow(words)), words)
     s = _with_drives(_with_thermometers(s, words), words)
     match words:
         case ["clear", *_]:
@@ -353,8 +353,8 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["timestep", value, *_]:
             return replace(s, timestep=number_of(value, {}))
         case ["pair_style", *args]:
-            s = replace(s, _member_kind="")
-            return replace(s, pair=(tuple(args),), models={}, _has_charges=False, _member_scale=1.0)
+            s = replace(s, member_kind="")
+            return replace(s, pair=(tuple(args),), models={}, has_charges=False, member_scale=1.0)
         case ["pair_coeff", *args]:
             return replace(s, pair=(*s.pair, tuple(args)))
         case [name, style, *_] if name in _OTHER_ENERGIES and style not in ("none", "zero"):
@@ -393,20 +393,20 @@ def _with_thermometers(s: Script, words: Words) -> Script:
     options = dict(pairwise(words))
     match words:
         case ["compute", name, group, *_]:
-            groups = s._compute_groups | {name: group}
-            return replace(s, _compute_groups=groups, _extra_dof=_without(s._extra_dof, name))
+            groups = s.compute_groups | {name: group}
+            return replace(s, compute_groups=groups, extra_dof=_without(s.extra_dof, name))
         case ["compute_modify", name, *_] if extra := options.get(
             "extra/dof", options.get("extra")
         ):
-            return replace(s, _extra_dof=s._extra_dof | {name: number_of(extra, {}) or 0.0})
+            return replace(s, extra_dof=s.extra_dof | {name: number_of(extra, {}) or 0.0})
         case ["fix_modify" | "thermo_modify" as command, name, *_] if "temp" in options:
             owner = name if command == "fix_modify" else ""
-            return replace(s, _thermometers=s._thermometers | {owner: options["temp"]})
+            return replace(s, thermometers=s.thermometers | {owner: options["temp"]})
         case ["fix", name, *_]:
-            s = replace(s, _extra_dof=_without(s._extra_dof, f"{name}_temp"))
-            return replace(s, _thermometers=_without(s._thermometers, name))
+            s = replace(s, extra_dof=_without(s.extra_dof, f"{name}_temp"))
+            return replace(s, thermometers=_without(s.thermometers, name))
         case ["thermo_style", *_]:
-            return replace(s, _thermometers=_without(s._thermometers, ""))
+            return replace(s, thermometers=_without(s.thermometers, ""))
     return s
 
 
@@ -416,29 +416,29 @@ def _with_drives(s: Script, words: Words) -> Script:
         case ["region", name, *args]:
             return replace(s, _regions=s._regions | {name: tuple(args)})
         case ["variable", name, "atom" | "atomfile", *_]:
-            return replace(s, _atom_variables=s._atom_variables | {f"v_{name}"})
+            return replace(s, atom_variables=s.atom_variables | {f"v_{name}"})
         case ["variable", name, "delete"]:
-            return replace(s, _atom_variables=s._atom_variables - {f"v_{name}"})
+            return replace(s, atom_variables=s.atom_variables - {f"v_{name}"})
         case ["velocity", group, "set", *args]:
-            earlier = s._velocities.get(group, 3 * ("0",))
+            earlier = s.velocities.get(group, 3 * ("0",))
             own = tuple(y if x == "NULL" else x for x, y in zip(args, earlier, strict=False))
-            return replace(s, _velocities=({} if group == "all" else s._velocities) | {group: own})
+            return replace(s, velocities=({} if group == "all" else s.velocities) | {group: own})
         case ["velocity", "all", "create", *_] | ["clear", *_]:
-            return replace(s, _velocities={})
+            return replace(s, velocities={})
         case ["fix_modify", name, *args] if compute := dict(pairwise(args)).get("press"):
-            return replace(s, _barometers=s._barometers | {name: compute})
+            return replace(s, barometers=s.barometers | {name: compute})
         case ["fix", name, *_]:
-            return replace(s, _barometers=_without(s._barometers, name))
+            return replace(s, barometers=_without(s.barometers, name))
     return s
 
 
 def _with_box(s: Script, words: Words) -> Script:
     """Settings with the boundaries and the number of atom types that a command states."""
     if words[0] in ("boundary", "change_box") and "boundary" in words:
-        return replace(s, _is_open={*words[words.index("boundary") + 1 :][:3]} != {"p"})
+        return replace(s, is_open={*words[words.index("boundary") + 1 :][:3]} != {"p"})
     if words[0] in ("create_box", "mass") and "".join(words[1:2]).isdecimal():
-        return replace(s, _n_types=max(s._n_types, int(words[1])))
-    return replace(s, _is_open=False, _n_types=0) if words[0] == "clear" else s
+        return replace(s, n_types=max(s.n_types, int(words[1])))
+    return replace(s, is_open=False, n_types=0) if words[0] == "clear" else s
 
 
 def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
@@ -450,16 +450,16 @@ def list_set_points(
 ) -> Iterator[tuple[str, float, float]]:
     """Known set points of a fix: a quantity such as "temperature", its start and its end."""
     args = fix.args
-    place = len(args) if fix._row.temperature is None else fix._row.temperature
+    place = len(args) if fix.row.temperature is None else fix.row.temperature
     if place == AFTER_TEMP:
         place = args.index("temp") + 1 if "temp" in args else len(args)
-    if fix._has_langevin:
+    if fix.has_langevin:
         place = args.index("langevin") + 1
     words = args[place : place + 2]
-    if fix._has_role(Role.MONTE_CARLO) or "".join(words).startswith("v_"):  # one stands for both
+    if fix.has_role(Role.MONTE_CARLO) or "".join(words).startswith("v_"):  # one stands for both
         words = 2 * words[:1]
     ranges = [("temperature", words)]
-    if fix._has_role(Role.BAROSTAT):
+    if fix.has_role(Role.BAROSTAT):
         places = [k for k, word in enumerate(args) if word in PRESSURE_KEYWORDS]
         ranges += [("pressure", args[k + 1 : k + 3]) for k in places]
         tilts = [k for k, word in enumerate(args) if word in ("xy", "xz", "yz")]
@@ -474,7 +474,7 @@ def list_set_points(
 
 def moving_edges(fix: Fix) -> str:
     """Edges of the box, "xyz", that a barostat moves together with all atoms."""
-    if not fix._has_role(Role.BAROSTAT) or ("dilate" in fix.args and "all" not in fix.args):
+    if not fix.has_role(Role.BAROSTAT) or ("dilate" in fix.args and "all" not in fix.args):
         return ""
     if {"iso", "aniso", "tri"} & {*fix.args}:
         return "xyz"
@@ -512,7 +512,7 @@ def swapped_types(fix: Fix, script: Script) -> Words:
     """The types that take part in a fix that swaps; empty if the commands do not show them."""
     if fix.style == "mol/swap":
         return fix.args[2:4]
-    n_types = min(max(script._n_types, len(names_of_types(script))), _MOST_TYPES)
+    n_types = min(max(script.n_types, len(names_of_types(script))), _MOST_TYPES)
     return values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))
 
 

@@ -82,7 +82,7 @@ def select(
         one_model = models[0] == models[1] or not all(models)
         if table.unread:
             left_out.setdefault(table.unread, []).append(table)
-        elif table._is_integrated_twice and not last._is_integrated_twice:
+        elif table.is_integrated_twice and not last.is_integrated_twice:
             left_out.setdefault("with atoms that two fixes integrate", []).append(table)
         elif one_model and table.script.settings() == last.script.settings():
             same.append(table)
@@ -294,9 +294,9 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
     if keep.sum() < 2:
         raise QuorumError(
             f"{last.where} has {keep.sum()} row(s) of thermo output, expected at least 2; "
-            f"{last._how_to_proceed}choose another run by --runs"
+            f"{last.how_to_proceed}choose another run by --runs"
         )
-    if last._is_cut_off:
+    if last.is_cut_off:
         notes.append(f"the log ends within run {last.number}, after step {last.steps[-1]}")
     parts = np.split(keep, ends)
     pairs = pairwise(same)
@@ -305,7 +305,7 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
     for table in same:
         departures = *up_to(departures, int(table.steps[0])), *table.departures
     numbers = tuple(table.number for table, rows in zip(same, parts, strict=True) if rows.any())
-    joined = replace(last.joined(same, parts), path=path, _numbers=numbers)
+    joined = replace(last.joined(same, parts), path=path, numbers=numbers)
     return replace(joined, returns=returns, departures=departures)
 
 

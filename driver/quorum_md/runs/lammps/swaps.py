@@ -34,27 +34,27 @@ def find_swapping(script: Script) -> tuple[str, ...]:
 def with_swaps(run: Run, script: Script) -> Run:
     """A run with the swaps in its log. Under `temper`, each replica has its own counters."""
     counts = count_swaps(run, script)
-    replicas = run._replicas
+    replicas = run.replicas
     chains = (
         (run.steps[own], replicas[own], {name: x[own] for name, x in counts.items()})
         for own in replicas == np.unique(replicas)[:, None]
     )
     roles = replace(run.roles, no_observable=run.roles.no_observable + _later_counters(run, script))
-    return replace(run, roles=roles, _swapping=find_swapping(script), _swaps=make_history(chains))
+    return replace(run, roles=roles, swapping=find_swapping(script), swaps=make_history(chains))
 
 
 def with_swaps_in_turn(run: Run, parts: Sequence[tuple[Run, Script]]) -> Run:
     """A run with the swaps of all its parts, which have different fixes."""
     parts = [(part, script) for part, script in parts if _swap_fixes(script)]
     names = tuple(dict.fromkeys(name for _, script in parts for name in find_swapping(script)))
-    chains = [(x.steps, x._replicas, count_swaps(x, script, len(names))) for x, script in parts]
+    chains = [(x.steps, x.replicas, count_swaps(x, script, len(names))) for x, script in parts]
     n_trials = sum(swap_trials(script) * max(int(np.ptp(x.steps)), 1) for x, script in parts)
     return replace(
         run,
-        _traits=run._traits | {Trait.SWAPS},
-        _swapping=names,
-        _swaps=make_history(chains) if all(counts for *_, counts in chains) else None,
-        _swap_trials=float(n_trials / np.ptp(run.steps)),
+        traits=run.traits | {Trait.SWAPS},
+        swapping=names,
+        swaps=make_history(chains) if all(counts for *_, counts in chains) else None,
+        swap_trials=float(n_trials / np.ptp(run.steps)),
     )
 
 
@@ -182,18 +182,18 @@ def is_canonical_swap(fix: Fix) -> bool:
 def list_swaps(script: Script) -> frozenset[Words]:
     """Return the canonical swaps of a run, without their seeds and rates."""
     fixes = filter(is_canonical_swap, script.fixes.values())
-    return frozenset((x.style, x.group, *x._moved_atoms) for x in fixes)
+    return frozenset((x.style, x.group, *x.moved_atoms) for x in fixes)
 
 
 def mark_cycles(tables: Sequence[ThermoTable]) -> list[ThermoTable]:
-    """Return the tables, of which those whose swaps take turns have one `Script._cycle`."""
+    """Return the tables, of which those whose swaps take turns have one `Script.cycle`."""
     if len({list_swaps(x.script) for x in tables}) < 2:
         return [*tables]
     marked = []
     for _, group in groupby(tables, lambda x: x.script.settings()):
         alike = [*group]
         for k in _find_cycle(alike):
-            alike[k] = replace(alike[k], script=replace(alike[k].script, _cycle=alike[0].number))
+            alike[k] = replace(alike[k], script=replace(alike[k].script, cycle=alike[0].number))
         marked += alike
     return marked
 

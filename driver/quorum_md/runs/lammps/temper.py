@@ -96,7 +96,7 @@ def judge_exchanges(script: Script, commands: Sequence[Words]) -> Iterator[Reaso
         return
     for fix in script.fixes.values():
         follows = fix.style == "quorum/swap" and "temperature" in fix.args
-        has_temperature = fix._row.temperature is not None or fix._has_langevin
+        has_temperature = fix.row.temperature is not None or fix.has_langevin
         if has_temperature and fix.identity != command[4] and not follows:
             fact = (
                 f"`{command[0]}` changes the temperature of fix {command[4]}, but not of {fix.name}"
@@ -224,7 +224,7 @@ class _SortedRows:
         states = np.concatenate([*self._states.values()])
         order = np.lexsort([joined.column("Step"), states])
         self._names = (*joined.names, REPLICA)
-        self._values = np.column_stack([joined.values, replicas])[order]
+        self.values = np.column_stack([joined.values, replicas])[order]
         self._sorted_states = states[order]
 
     def select(self, state: int, own: ThermoTable) -> ThermoTable:
@@ -242,7 +242,7 @@ class _SortedRows:
             own,
             command="run" if self._has_exchanges else own.command,
             names=self._names,
-            values=self._values[start:end],
+            values=self.values[start:end],
             departures=tuple(sorted(departures, key=lambda x: x.step)),
         )
 

@@ -22,4 +22,4 @@ _GOALS: dict[str, type[Goal]] = {
 
 def goal_of(plan: Plan, folder: Folder) -> Goal:
     """The goal that learn.toml has."""
-    return _GOALS[folder.file.settings._goal](plan, folder)
+    return _GOALS[folder.file.settings.goal](plan, folder)

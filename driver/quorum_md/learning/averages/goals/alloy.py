@@ -71,11 +71,11 @@ class SolidAlloy(Crystal):
         n_compared = 0
         for element in [*self.ends][:1]:  # an arrangement does not fit into another shape
             n_compared = compare_shapes([self._end_member(x, element) for x in cells], self.folder)
-        labels._compute_all(near_structures(self._first_cell(), N_NEAR, rng))
+        labels.compute_all(near_structures(self._first_cell(), N_NEAR, rng))
         shapes = (cells[k % len(cells)] for k in range(N_FIRST - n_compared))
         mixed = [self.alloy.resized(self.alloy.arranged(x, rng, is_exact=False)) for x in shapes]
         pure = [self._end_member(cells[0], element) for element in self.ends]
-        labels._compute_all(disordered(mixed + pure, len(mixed + pure), rng))
+        labels.compute_all(disordered(mixed + pure, len(mixed + pure), rng))
 
     @property
     def n_first(self) -> int:
@@ -125,7 +125,7 @@ class SolidAlloy(Crystal):
             return super().of(name, runs)
         kelvin = runs[0].conditions.temperature_K
         try:
-            mixing, *ends = (run._enthalpy() for run in runs)
+            mixing, *ends = (run.enthalpy() for run in runs)
         except Left as error:
             return [Sampled(error.value(kelvin, name), runs)]
         parts = self.alloy.fractions_in(self.plan.crystal).values()
@@ -147,11 +147,11 @@ class SolidAlloy(Crystal):
 
     def for_dft(self, frame: Atoms, kind: str) -> Atoms:
         atoms = super().for_dft(frame, kind)
-        return self.alloy._filled(atoms, [*atoms.symbols[self.alloy.sites(atoms)]])
+        return self.alloy.filled(atoms, [*atoms.symbols[self.alloy.sites(atoms)]])
 
     def _enthalpy_in(self, run: AveragedRun) -> dict[str, float]:
         """The columns of a run whose sum is its enthalpy in eV, each with its factor."""
-        (energy, volume), pressure_GPa = run._ENERGY_AND_VOLUME, run.conditions.pressure_GPa
+        (energy, volume), pressure_GPa = run.ENERGY_AND_VOLUME, run.conditions.pressure_GPa
         return {energy: 1.0, volume: pressure_GPa / EV_A3_GPA} if pressure_GPa else {energy: 1.0}
 
     def columns(self, run: AveragedRun, runs: Sequence[AveragedRun]) -> list[str]:

@@ -103,8 +103,8 @@ class Goal(ABC):
         """Calculate the structures of the first fit, which need no committee."""
         cells, labels = self.plan.cells, self.folder.labels
         n_compared = compare_shapes(cells, self.folder)
-        labels._compute_all(near_structures(cells[0], N_NEAR, rng))
-        labels._compute_all(disordered(cells, N_FIRST - n_compared, rng))
+        labels.compute_all(near_structures(cells[0], N_NEAR, rng))
+        labels.compute_all(disordered(cells, N_FIRST - n_compared, rng))
 
     def first_melts(self, rng: Generator) -> list[Atoms]:
         """Melts for the first fit, which need no committee."""
@@ -199,7 +199,7 @@ class Goal(ABC):
     @property
     def batch_plan(self) -> BatchPlan:
         """The spare frames of the verification; a transition also tests its k-points."""
-        is_transition = bool(self.settings.average._transition)
+        is_transition = bool(self.settings.average.transition)
         return BatchPlan.choose(self.folder.labeller.reference, is_transition)
 
     @property
@@ -212,7 +212,7 @@ class Goal(ABC):
         reference = self.folder.labeller.reference
         cell = self.plan.checked
         spin = describe_spin(reference, cell.symbols, cell)
-        if not self.settings.average._transition:
+        if not self.settings.average.transition:
             return [spin]
         return [spin, *describe_coverage(reference, cell)]
 

@@ -75,7 +75,7 @@ def continued(
     """
     while True:
         found = measure()
-        n_steps = [0 if x.value.is_unknown else x.runs[0]._n_steps for x in found]
+        n_steps = [0 if x.value.is_unknown else x.runs[0].n_steps for x in found]
         needs = [
             need_of(x.value, errors[x.value.observable], n / steps)
             for x, n in zip(found, n_steps, strict=True)
@@ -94,7 +94,7 @@ def continued(
         if not longer:
             return [x.value for x in found]
         for run, reason in longer.values():
-            go_on(run, max(steps, run._n_steps), reason)
+            go_on(run, max(steps, run.n_steps), reason)
 
 
 def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) -> None:

@@ -76,25 +76,23 @@ class MeltingPoint(Transition):
         """True if the round of a committee pins. One that has a value keeps its method."""
         if self._pinning(model, potential, state).n_parts:
             return True
-        run = self._by_phases(model, potential, state)
+        run = self.by_phases(model, potential, state)
         if not run.n_parts:
             return bool(self._why_pinning)
         return bool(run.part().obstacle) and self.settings.transition.method != "phases"
 
-    def _value(self, model: Path, potential: Potential, state: Conditions) -> Value:
+    def value(self, model: Path, potential: Potential, state: Conditions) -> Value:
         """The melting point if it is worth its runs, and else its model error from the data."""
         labels, given = self.folder.labels, (model, potential, state)
-        pinning, free = self._pinning(*given), self._by_phases(*given)
-        value = early_melting_point(
-            labels._labeller.training_frames, potential, state.temperature_K
-        )
-        most = _NEXT_RUN if self._found_K() and not self.is_last_chance else _FIRST_RUN
+        pinning, free = self._pinning(*given), self.by_phases(*given)
+        value = early_melting_point(labels.labeller.training_frames, potential, state.temperature_K)
+        most = _NEXT_RUN if self.found_K() and not self.is_last_chance else _FIRST_RUN
         is_last = labels.n_left <= 0 or self.folder.rounds.is_flat_with([value], labels.n_done)
         has_begun = pinning.n_parts or free.n_parts
         if value.model_error > most * self.error_K and not (is_last or has_begun):
             return value
         if not self._pins(*given):
-            value = super()._value(*given)
+            value = super().value(*given)
             if not self._pins(*given):
                 return value
         if free.n_parts and not pinning.n_parts:
@@ -116,7 +114,7 @@ class MeltingPoint(Transition):
             n_atoms=structure.atoms or BOX_ATOMS,
             interface=structure.interface,
             end=self.folder.labels.end,
-            shift_eV=self._shift_eV(potential, state),
+            shift_eV=self.shift_eV(potential, state),
         )
 
     def _go_on(self, run: MeltingRun) -> None:
@@ -154,7 +152,7 @@ class MeltingPoint(Transition):
                 crystal,
                 self.small_barostat,
                 folder,
-                self._tell_running,
+                self.tell_running,
                 PATIENT_RUNS,
             )
         except UselessCells as error:

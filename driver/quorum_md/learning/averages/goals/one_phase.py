@@ -82,7 +82,7 @@ class Crystal(Goal):
                 found += known[key]
             return found
 
-        errors, is_last = self.settings.average._errors, self.folder.labels.n_left <= 0
+        errors, is_last = self.settings.average.errors, self.folder.labels.n_left <= 0
         with self._reading():
             return continued(measure, errors, self._go_on, self.first_steps, is_last)
 
@@ -102,7 +102,7 @@ class Crystal(Goal):
     def _go_on(self, run: AveragedRun, steps: int, reason: str) -> None:
         self.in_time()
         length = f"{steps} more steps for {reason}" if reason else f"{steps} steps"
-        self.folder.tell(f"  running {run._title}: {length}")
+        self.folder.tell(f"  running {run.title}: {length}")
         run.go_on(steps)
 
     def runs(self, model: Path, potential: Potential, state: Conditions) -> list[AveragedRun]:
@@ -127,7 +127,7 @@ class Crystal(Goal):
         kind, first = ENGINES[dynamics.engine], next(iter(self.plan.observables.values()))
         run = kind(folder, model, atoms, state, dynamics, first, setup)
         if atoms.info.get("config_type") == HALTED:
-            run._leave()
+            run.leave()
         return run
 
     def start_of(
@@ -138,7 +138,7 @@ class Crystal(Goal):
 
     def of(self, name: str, runs: Sequence[AveragedRun]) -> list[Sampled]:
         """The values of an observable by the runs of one temperature."""
-        return [Sampled(x, runs[:1]) for x in runs[0]._values(self.plan.observables[name], name)]
+        return [Sampled(x, runs[:1]) for x in runs[0].values(self.plan.observables[name], name)]
 
     # --- The verification -------------------------------------------------------------------------
 
@@ -218,9 +218,9 @@ class Crystal(Goal):
                     x.observable for x in values if x.temperature_K == state.temperature_K
                 }:
                     own = self.of(name, runs)[0].runs
-                    short |= {x.folder: x for x in own if x._n_steps < LONGEST * self.first_steps}
+                    short |= {x.folder: x for x in own if x.n_steps < LONGEST * self.first_steps}
             for run in short.values():
-                self._go_on(run, run._n_steps, "the error of the DFT value")
+                self._go_on(run, run.n_steps, "the error of the DFT value")
         return bool(short)
 
 

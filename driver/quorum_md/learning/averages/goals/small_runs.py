@@ -47,14 +47,14 @@ def opened(
         go_on(run, max(_SHORTEST, run.dynamics.steps), "")
     while True:
         try:
-            first, *later = run._usable()
+            first, *later = run.usable()
         except Left as error:
             raise NotCovered(f"in a cell of {len(run.crystal)} atoms {error}") from error
         runs = [first.part(np.flatnonzero(first.steps >= _SETTLING)), *later]
-        small = SmallRun(f"the run of {run._title}", runs, run._trajectories(), run.model)
+        small = SmallRun(f"the run of {run.title}", runs, run.trajectories(), run.model)
         if run.n_parts >= _MOST_PARTS or not any(_is_short(small, x) for x in observables):
             return small
-        go_on(run, run._n_steps, "the verification")
+        go_on(run, run.n_steps, "the verification")
 
 
 def _is_short(run: SmallRun, observable: str) -> bool:
@@ -79,7 +79,7 @@ def scale_of(observable: str, large: Value, small: Value, run: AveragedRun, rati
     """1 for an observable that is independent of the size, or else the `ratio` of the sizes."""
     head = observable.partition(":")[0]
     column = ALIASES.get(observable, observable).partition("{")[0]
-    if column in (*run._ENERGY_AND_VOLUME, "volume"):
+    if column in (*run.ENERGY_AND_VOLUME, "volume"):
         return ratio
     if head in RECIPES and head not in ("volume", "cell"):
         return 1.0

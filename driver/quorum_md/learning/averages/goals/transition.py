@@ -51,9 +51,9 @@ class Transition(Goal):
 
     def temperatures_K(self) -> list[float]:
         """The newest transition temperature, or else the guess."""
-        return self._found_K()[-1:] or super().temperatures_K()
+        return self.found_K()[-1:] or super().temperatures_K()
 
-    def _found_K(self) -> list[float]:
+    def found_K(self) -> list[float]:
         values = [value for entry in self.folder.rounds.rounds for value in entry.values]
         return [value.mean for value in values if self._is_found(value)]
 
@@ -64,19 +64,19 @@ class Transition(Goal):
     @property
     def error_K(self) -> float:
         """The error that is asked for."""
-        return next(iter(self.settings.average._errors.values()))
+        return next(iter(self.settings.average.errors.values()))
 
     def values(
         self, model: Path, potential: Potential, states: Sequence[Conditions]
     ) -> list[Value]:
-        (name,), (guess_K,) = self.settings.average._names, self.settings.average.temperatures_K
-        value = self._value(model, potential, states[0])
+        (name,), (guess_K,) = self.settings.average.names, self.settings.average.temperatures_K
+        value = self.value(model, potential, states[0])
         origin = replace(value.origin, name=name)
         return [replace(value, temperature_K=guess_K, observable=name, origin=origin)]
 
-    def _value(self, model: Path, potential: Potential, state: Conditions) -> Value:
+    def value(self, model: Path, potential: Potential, state: Conditions) -> Value:
         """The temperature by free energies, whose runs go on while they are too short."""
-        run = self._by_phases(model, potential, state)
+        run = self.by_phases(model, potential, state)
         if not run.n_parts:
             self._run_phases(run, math.inf)
         while True:
@@ -91,23 +91,23 @@ class Transition(Goal):
             advice = f"allow an error of {1.5 * least_K:.2g} K"
             if step_K < self.error_K / 2:
                 n_atoms = 100 * math.ceil(run.n_atoms * size_K / (self.error_K / 2) / 100)
-                where = self.folder.file._title_of("structure", "atoms")
+                where = self.folder.file.title_of("structure", "atoms")
                 advice = f"give atoms = {n_atoms} in {where}, or {advice}"
             raise NeedsPerson(
-                f"{run.folder}: the transition is at {value._with_errors()}, and the size of the "
+                f"{run.folder}: the transition is at {value.with_errors()}, and the size of the "
                 f"box and the time step alone leave {least_K:.2g} K; {advice}"
             )
         return value
 
-    def _shift_eV(self, potential: Potential, state: Conditions) -> tuple[float, float]:
+    def shift_eV(self, potential: Potential, state: Conditions) -> tuple[float, float]:
         """The shift by the held-out structures, which serves where no verification will."""
         if self.n_verifying:
             return math.nan, math.nan
         frames = self.folder.labeller.training_frames
         return shift_by_dft(frames, potential, state.temperature_K, self.phases)
 
-    def _by_phases(self, model: Path, potential: Potential, state: Conditions) -> PhasesRun:
-        limits = self.folder.labels.end, self._shift_eV(potential, state)
+    def by_phases(self, model: Path, potential: Potential, state: Conditions) -> PhasesRun:
+        limits = self.folder.labels.end, self.shift_eV(potential, state)
         return PhasesRun(
             model.parent / "phases", model, self.crystals, state, self.settings, *limits
         )
@@ -126,20 +126,20 @@ class Transition(Goal):
     def n_samples(self) -> int:
         return len(self.phases)
 
-    def _tell_running(self, text: str) -> None:
+    def tell_running(self, text: str) -> None:
         self.in_time()
         self.folder.tell(f"  running {text}")
 
     def study(
         self, model: Path, potential: Potential, states: Sequence[Conditions], values: list[Value]
     ) -> Study:
-        run = self._by_phases(model, potential, states[0])
+        run = self.by_phases(model, potential, states[0])
         diagram, kinds = run.diagram(), dict(zip(run.names, self.phases, strict=True))
         transition = nearest_transition(diagram, values[0].mean)
         assert transition is not None  # as the value has a mean
         starts = {name: _start_of(self.plan_of(kind), kind) for name, kind in kinds.items()}
         folder = model.with_name(f"verify-{len(self.plan.checked)}")
-        cells = SmallCells(diagram, starts, folder, self._tell_running)
+        cells = SmallCells(diagram, starts, folder, self.tell_running)
         try:
             study = DiagramStudy(cells, [make_boundary(transition, cells)])
         except UselessCells as error:
@@ -166,7 +166,7 @@ class Transition(Goal):
     def lengthen(
         self, model: Path, potential: Potential, states: Sequence[Conditions], values: list[Value]
     ) -> bool:
-        run = self._by_phases(model, potential, states[0])
+        run = self.by_phases(model, potential, states[0])
         if not run.can_go_on:
             return False
         self._run_phases(run, run.part().value.sampling_error / math.sqrt(2))
@@ -205,7 +205,7 @@ class CrystalTransition(Transition):
         super().calculate_first(rng)
         cells = self.plan_of(SECOND_CRYSTAL).cells
         n_compared = compare_shapes(cells, self.folder)
-        self.folder.labels._compute_all(disordered(cells, N_FIRST - n_compared, rng))
+        self.folder.labels.compute_all(disordered(cells, N_FIRST - n_compared, rng))
 
     @property
     def n_first(self) -> int:

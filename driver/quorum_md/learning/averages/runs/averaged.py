@@ -87,7 +87,7 @@ class AveragedRun(ABC):
     observable: str
     _setup: Setup = Setup()
 
-    _ENERGY_AND_VOLUME: ClassVar[tuple[str, str]]  # their columns
+    ENERGY_AND_VOLUME: ClassVar[tuple[str, str]]  # their columns
     _POSITIONS: ClassVar[str]  # suffix of a part's trajectory
     _SWAPS_MOVE: ClassVar[bool] = False  # a swap exchanges positions, and not elements
 
@@ -116,9 +116,9 @@ class AveragedRun(ABC):
         if self._run(part, steps):
             part.with_suffix(".state").replace(part.with_suffix(".restart"))
         else:
-            self._leave()
+            self.leave()
 
-    def _leave(self, reason: Reason = _LEFT_REASON) -> Left:
+    def leave(self, reason: Reason = _LEFT_REASON) -> Left:
         """Note that running on would not help."""
         with writing(self.folder, CONTINUE):
             self.folder.mkdir(parents=True, exist_ok=True)
@@ -127,22 +127,22 @@ class AveragedRun(ABC):
 
     def value(self) -> Value:
         """The average over all parts, with both errors; NaN if the run has left what is known."""
-        value, *more = self._values(self.observable, self.observable)
+        value, *more = self.values(self.observable, self.observable)
         if more:
             raise QuorumError(f"[average] observable: {self.observable} has several numbers; "
                               "choose an observable of one")  # fmt: skip
         return value
 
-    def _values(self, observable: str, name: str) -> list[Value]:
+    def values(self, observable: str, name: str) -> list[Value]:
         """A value for each number of an observable, under the name that the user gave it."""
         try:
             return values_of(self._average(observable), self.conditions.temperature_K, name)
         except Left as error:
             return [error.value(self.conditions.temperature_K, name)]
 
-    def _enthalpy(self) -> Result:
+    def enthalpy(self) -> Result:
         """Potential energy plus PV in eV; raises `Left`."""
-        energy, volume = self._ENERGY_AND_VOLUME
+        energy, volume = self.ENERGY_AND_VOLUME
         enthalpy = self._average(energy).with_unit("")
         if pressure_GPa := self.conditions.pressure_GPa:
             enthalpy = enthalpy + pressure_GPa / EV_A3_GPA * self._average(volume).with_unit("")
@@ -150,18 +150,18 @@ class AveragedRun(ABC):
 
     def _average(self, name: str) -> Result:
         """The average of an observable over all parts; raises `Left` if the run has none."""
-        runs = self._usable()
+        runs = self.usable()
         if not needs_positions(name) or runs[0].table.has(name):
-            return average(runs, name, trajectories=self._trajectories())
+            return average(runs, name, trajectories=self.trajectories())
         try:
-            return average(runs, name, trajectories=self._trajectories())
+            return average(runs, name, trajectories=self.trajectories())
         except QuorumError as error:
             if name.partition(":")[0] not in RECIPES or follows_atoms(name):
                 raise
             # the perfect crystal has this observable, so the run has lost that crystal
             raise Left(Reason(Kind.TRANSFORMS, problem_in(error).fact, level="invalid")) from error
 
-    def _usable(self) -> list[Run]:
+    def usable(self) -> list[Run]:
         """The output of all parts; raises `Left` if the run has left its data or its phase.
 
         A brief departure does not count, as in `with_brief_departures_allowed`.
@@ -175,15 +175,15 @@ class AveragedRun(ABC):
         parts = [Outside.at(run.departures, run.steps) for run in runs]
         outside = Outside.joined(parts, [len(run.steps) for run in runs])
         if any(reason.kind == Kind.OUTSIDE_DATA for reason in outside.reasons("the run")):
-            raise self._leave()
+            raise self.leave()
         is_melt, by_motion = self._setup.is_melt, not (self._setup.swapped and self._SWAPS_MOVE)
         for path in filter(Path.exists, (x.with_suffix(self._POSITIONS) for x in self.parts[-1:])):
             if change := change_in_trajectory(path, self.crystal, is_melt, by_motion):
-                raise self._leave(change.about(f"the {'melt' if is_melt else 'crystal'} is lost"))
+                raise self.leave(change.about(f"the {'melt' if is_melt else 'crystal'} is lost"))
         return [replace(run, departures=()) for run in runs]
 
     @property
-    def _n_steps(self) -> int:
+    def n_steps(self) -> int:
         """Steps of all parts."""
         return sum(int(run.steps[-1]) for run in self._read())
 
@@ -209,7 +209,7 @@ class AveragedRun(ABC):
         return _SWAPS * sum(symbol in self._setup.swapped for symbol in self.crystal.symbols)
 
     @property
-    def _title(self) -> str:
+    def title(self) -> str:
         return f"{self.crystal.get_chemical_formula()} at {self.conditions.temperature_K:g} K"
 
     @abstractmethod
@@ -225,14 +225,14 @@ class AveragedRun(ABC):
         """The output of all parts, as one run or as several."""
 
     @abstractmethod
-    def _trajectories(self) -> list[Path]:
+    def trajectories(self) -> list[Path]:
         """The file with the positions of each of the runs of `_read`."""
 
 
 class LammpsRun(AveragedRun):
     """An `AveragedRun` by LAMMPS, which `fix halt` ends."""
 
-    _ENERGY_AND_VOLUME, _POSITIONS = ("PotEng", "Volume"), ".dump"
+    ENERGY_AND_VOLUME, _POSITIONS = ("PotEng", "Volume"), ".dump"
 
     def _run(self, part: Path, steps: int) -> bool:
         done, elements, state = self.parts, sorted(set(self.crystal.symbols)), self.conditions
@@ -254,7 +254,7 @@ class LammpsRun(AveragedRun):
             swaps=self._swaps(elements),
             limits=Limits(state.n_members, state.spread_eV, VOLUME_MAX),
         )
-        return not run.run(self._title, self.dynamics.ranks)
+        return not run.run(self.title, self.dynamics.ranks)
 
     def _swaps(self, elements: Sequence[str]) -> str:
         """The fix that swaps atoms, if any do. All parts of a seed continue one chain."""
@@ -279,7 +279,7 @@ class LammpsRun(AveragedRun):
     def _read(self) -> list[Run]:
         return [lammps.load_run([part.with_suffix(".log") for part in self.parts])]
 
-    def _trajectories(self) -> list[Path]:
+    def trajectories(self) -> list[Path]:
         joined = self.folder / "positions.dump"
         with writing(joined, CONTINUE), open(joined, "wb") as target:
             for part in self.parts:
@@ -291,7 +291,7 @@ class LammpsRun(AveragedRun):
 class IpiRun(AveragedRun):
     """An `AveragedRun` by i-PI, whose output is watched while it runs."""
 
-    _ENERGY_AND_VOLUME, _POSITIONS = ("potential", "volume"), ".pos_0.xyz"
+    ENERGY_AND_VOLUME, _POSITIONS = ("potential", "volume"), ".pos_0.xyz"
     _SWAPS_MOVE = True
 
     def _run(self, part: Path, steps: int) -> bool:
@@ -300,7 +300,7 @@ class IpiRun(AveragedRun):
         words = [sys.executable, "-m", "quorum_md.cli", "i-pi", path.name]
         process = start(words, self.folder, output.name)
         try:
-            with progress(steps, self._title, "steps") as bar:
+            with progress(steps, self.title, "steps") as bar:
                 code = None
                 while code is None:
                     with suppress(subprocess.TimeoutExpired):
@@ -370,7 +370,7 @@ class IpiRun(AveragedRun):
     def _read(self) -> list[Run]:
         return [ipi.load_run(None, input_path=part.with_suffix(".xml")) for part in self.parts]
 
-    def _trajectories(self) -> list[Path]:
+    def trajectories(self) -> list[Path]:
         return [part.with_suffix(self._POSITIONS) for part in self.parts]
 
 

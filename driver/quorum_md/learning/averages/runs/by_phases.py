@@ -222,8 +222,8 @@ class PhasesRun:
         lost = next(filter(None, (_lost(runs, found_K) for runs in diagram.all_runs)), None)
         next_K = kelvin if is_vague or lost else found_K
         if transition is not None:
-            (value,) = values_of(transition, kelvin, self.settings.average._names[0])
-            of_second = transition._balance.stencils[self.names[1]]
+            (value,) = values_of(transition, kelvin, self.settings.average.names[0])
+            of_second = transition.balance.stencils[self.names[1]]
             value = with_held_out(value, self.shift_eV, 1 / float(of_second.weights.sum()))
             obstacle = without_value(lost).obstacle if lost else ""
             allowances_K = transition.size_error, transition.timestep_error

@@ -207,7 +207,7 @@ class MeltingRun:
     def _run(self, kelvin: float, steps: int) -> tuple[Value, float]:
         """Run around a temperature; returns the melting point, and the temperature to run at."""
         folder = self.folder / f"{kelvin:g}K"
-        self._prepare(folder, kelvin, steps)
+        self.prepare(folder, kelvin, steps)
         words = [sys.executable, "-m", "quorum_md.cli", "pin", "run", "pin.toml"]
         process, began = start(words, folder, "output.txt", self.dynamics.ranks), time.monotonic()
         what = f"crystal beside melt at {kelvin:g} K"
@@ -243,7 +243,7 @@ class MeltingRun:
                 kelvins.append(highest_K / (1 + _WITHIN * BEYOND))
         return sorted(round(temperature_K, 1) for temperature_K in kelvins)
 
-    def _prepare(self, folder: Path, kelvin: float, steps: int) -> None:
+    def prepare(self, folder: Path, kelvin: float, steps: int) -> None:
         """Write the files of `quorum pin`."""
         dynamics, elements = self.dynamics, sorted(set(self.crystal.symbols))
         with writing(folder, CONTINUE):

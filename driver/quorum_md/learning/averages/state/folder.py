@@ -45,7 +45,7 @@ class Folder:
         self.file, self.tell, self.cell = file, tell, read_cell(file)
         self._new_labels = lambda: Labels(file, executor, end, tell)
         self.rounds, self.labels = Rounds(file, settings_of(file)), self._new_labels()
-        self.labels._take_former_settings(self.rounds.stored.get("dft", {}))
+        self.labels.take_former_settings(self.rounds.stored.get("dft", {}))
         other = self._other_input()
         is_rejected = self.labeller.store.record.is_rejected and not self.rounds.stored.get(
             "rounds"
@@ -58,7 +58,7 @@ class Folder:
     @property
     def labeller(self) -> Labeller:
         """The DFT code with the store of this folder."""
-        return self.labels._labeller
+        return self.labels.labeller
 
     def _other_input(self) -> tuple[str, str] | None:
         """Table and sentence if the results were made for another crystal or other k-points."""

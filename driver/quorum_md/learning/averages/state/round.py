@@ -125,12 +125,12 @@ class Round:
     force_rmse_eV_A: float
     values: list[Value]
     check: float = math.nan  # rms error over spread of new DFT results; NaN: not checked
-    _verification: Record | None = None
+    verification: Record | None = None
 
     @property
-    def _n_fitted(self) -> int:
+    def n_fitted(self) -> int:
         """Calculations that the committee knows: those before its verification."""
-        record = self._verification
+        record = self.verification
         return record.n_before if record and record.corrections else self.n_calculations
 
     def at(self, temperature_K: float) -> Value:
@@ -138,7 +138,7 @@ class Round:
         same = (value for value in self.values if value.temperature_K == temperature_K)
         return next(same, Value(temperature_K))
 
-    def _of(self, observable: str, temperature_K: float | None = None) -> list[Value]:
+    def of(self, observable: str, temperature_K: float | None = None) -> list[Value]:
         """The values of an observable at one temperature, or at all."""
         own = (value for value in self.values if value.observable in (observable, ""))
         return [value for value in own if temperature_K in (value.temperature_K, None)]
@@ -147,7 +147,7 @@ class Round:
         """All averages are known well enough, by enough members to tell the model error."""
         return self.n_members >= MEMBERS_MIN and all(
             value.is_met(error)
-            for name, error in average._errors.items()
+            for name, error in average.errors.items()
             for kelvin in average.temperatures_K
-            for value in self._of(name, kelvin) or [Value(kelvin)]
+            for value in self.of(name, kelvin) or [Value(kelvin)]
         )

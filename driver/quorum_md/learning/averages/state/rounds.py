@@ -46,7 +46,7 @@ class Rounds:
         self.moments = stored.get("moments", {})  # of the elements of alloys
         self.meshes = stored.get("meshes", {})  # k-points of each second crystal, by its digest
         self.second = ""
-        if file.settings.transition._has_crystal:
+        if file.settings.transition.has_crystal:
             self.second = digest_of_crystal(read_cell(file, "transition"))
         self.n_earlier = stored.get("n_earlier", 0)  # DFT results before the first round
         now, before = self._runs(), stored.get("runs", {})
@@ -61,11 +61,11 @@ class Rounds:
             values = [Value(**with_reasons(value)) for value in entry["values"]]
             if self.has_other_observable:
                 values = []
-            elif self.average._transition:  # its temperature is only a guess
+            elif self.average.transition:  # its temperature is only a guess
                 values = [replace(x, temperature_K=self.average.temperatures_K[0]) for x in values]
             record = entry.get("verification")
             known = {key: x for key, x in entry.items() if key != "verification"}
-            known |= {"values": values, "_verification": record and Record(**record)}
+            known |= {"values": values, "verification": record and Record(**record)}
             self.rounds.append(Round(**known))
         self._n_other_fits = min(stored.get("n_other_fits", 0), len(self.rounds))
         if stored.get("committee", self._committee) != self._committee:
@@ -77,9 +77,9 @@ class Rounds:
         dft, kelvins, last = self.file.settings.dft, self.average.temperatures_K, self.record
         for entry in self.rounds:
             if self.has_other_observable or not self.verifies:
-                entry._verification = None
-            elif entry._verification and self.average._transition:
-                for correction in entry._verification.corrections:
+                entry.verification = None
+            elif entry.verification and self.average.transition:
+                for correction in entry.verification.corrections:
                     correction.temperature_K = kelvins[0]
         if last is None or not self.verifies:
             return
@@ -90,7 +90,7 @@ class Rounds:
             serves = last.stage != UNPAID and last.settings[0] == settings[0]
             serves &= all(x.temperature_K in kelvins for x in last.corrections)
             n_before = last.n_before if serves else entry.n_calculations
-            entry._verification = Record(settings, n_before, OUTDATED)
+            entry.verification = Record(settings, n_before, OUTDATED)
 
     def _read(self) -> dict[str, Any]:
         """The content of rounds.json in its newest version."""
@@ -109,7 +109,7 @@ class Rounds:
 
     def _target(self) -> dict[str, Any]:
         """The keys of the input, and the files, on which the values depend."""
-        names, digests = [*self.average._names], digests_of(self.file)
+        names, digests = [*self.average.names], digests_of(self.file)
         target: dict[str, Any] = {"observable": names if names[1:] else names[0]}
         target["pressure_GPa"] = self.average.pressure_GPa
         return target | {"files": digests} if digests else target
@@ -117,8 +117,8 @@ class Rounds:
     def _runs(self) -> dict[str, Any]:
         """The keys of the input on which the runs of all rounds depend."""
         settings = self.file.settings
-        structure, run, goal = settings.structure, settings.run, settings._goal
-        has_end_members = MIXING_ENTHALPY in self.average._names
+        structure, run, goal = settings.structure, settings.run, settings.goal
+        has_end_members = MIXING_ENTHALPY in self.average.names
         return {
             # observables of one kind of goal share their data and runs
             "observable": f"{goal} and its end members" if has_end_members else goal,
@@ -141,8 +141,8 @@ class Rounds:
         """Write rounds.json."""
         rounds = [with_details(entry) for entry in self.rounds]
         for entry in rounds:
-            if record := entry.pop("_verification"):
-                entry["verification"] = record
+            if not entry["verification"]:
+                del entry["verification"]
         content: dict[str, Any] = {"dft": self.dft, "average": self._target(), "runs": self._runs()}
         content |= {"crystal": self.crystal, "moments": self.moments, "meshes": self.meshes}
         content |= {"verifies": not self._is_former, "committee": self._committee}
@@ -184,17 +184,17 @@ class Rounds:
     @property
     def record(self) -> Record | None:
         """The verification of the last round."""
-        return self.rounds[-1]._verification if self.rounds else None
+        return self.rounds[-1].verification if self.rounds else None
 
     def begin_verification(self, n_before: int, stage: str = BEGUN) -> None:
         """Keep the decision on the last round, which depends on a budget that is then spent."""
         settings = settings_of_verification(self.file.settings.dft)
-        self.rounds[-1]._verification = Record(settings, n_before, stage)
+        self.rounds[-1].verification = Record(settings, n_before, stage)
         self.save()
 
     def compared(self, entry: Round) -> list[tuple[Value, DftValue | None, float]]:
         """The values of a round, each with that of DFT if it has one, and the error asked for."""
-        record, errors = entry._verification, self.average._errors
+        record, errors = entry.verification, self.average.errors
         return [
             (x, record.of(x, x.temperature_K) if record else None, errors[x.observable])
             for x in self._values_in(entry)
@@ -202,7 +202,7 @@ class Rounds:
 
     def is_contradicted(self, entry: Round) -> bool:
         """True if the verification of a round, or the check beside it, speaks against it."""
-        record = entry._verification
+        record = entry.verification
         if record is None or not record.corrections:
             return False
         is_off = bool(record.uncovered) and not entry.check <= CHECK_MAX
@@ -217,7 +217,7 @@ class Rounds:
 
     def excess(self, values: list[Value]) -> float:
         """The largest model error over the one that is asked for; infinite if one is not known."""
-        errors = self.average._errors
+        errors = self.average.errors
         ratios = [x.model_error / errors.get(x.observable, min(errors.values())) for x in values]
         return max((math.inf if math.isnan(x) else x for x in ratios), default=math.inf)
 
@@ -228,7 +228,7 @@ class Rounds:
         """
         against = [k for k, entry in enumerate(self.rounds) if self.is_contradicted(entry)]
         rounds = self.rounds[max([self._n_other_fits, *against]) :]
-        curve = [(x._n_fitted, self.excess(self._values_in(x))) for x in rounds]
+        curve = [(x.n_fitted, self.excess(self._values_in(x))) for x in rounds]
         if values is not None and curve:
             curve.append((n_done, self.excess(values)))
         before = [x for n, x in curve[:-_FLAT_ROUNDS] if _FLAT_DATA * n <= curve[-1][0]]
@@ -242,7 +242,7 @@ class Rounds:
         entry, most = self.rounds[number], self.file.settings.dft.calculations
         failed = f" ({entry.n_failed} failed)" if entry.n_failed else ""
         lines = [
-            f"round {number + 1}: {entry._n_fitted} of {most} DFT calculations{failed}; "
+            f"round {number + 1}: {entry.n_fitted} of {most} DFT calculations{failed}; "
             f"{entry.n_members} members, on held-out structures {entry.energy_rmse_meV:.1f} "
             f"meV/atom and {entry.force_rmse_eV_A:.3f} eV/Å off, rms z {entry.rms_z:.1f}"
         ]
@@ -251,12 +251,12 @@ class Rounds:
     def _value_lines(self, entry: Round) -> list[str]:
         """The values of a round, and their changes with the temperature."""
         lines = []
-        for name, error in self.average._errors.items():
+        for name, error in self.average.errors.items():
             by_name: dict[str, list[Value]] = {}
-            for value in entry._of(name):
+            for value in entry.of(name):
                 by_name.setdefault(value.origin.name, []).append(value)
             for label, values in by_name.items():
-                is_alone = label in (name, "") and len(self.average._names) == 1
+                is_alone = label in (name, "") and len(self.average.names) == 1
                 start = "  " if is_alone else f"  {label}, "
                 lines += [x for value in values for x in self._lines_of(value, error, start)]
                 for cold, hot in pairwise(value for value in values if value.members):
@@ -274,7 +274,7 @@ class Rounds:
         return lines
 
     def _verification_lines(self, entry: Round) -> list[str]:
-        record, lines = entry._verification, list[str]()
+        record, lines = entry.verification, list[str]()
         if record is None or record.stage != ENDED:
             return lines
         if record.corrections:
@@ -293,17 +293,17 @@ class Rounds:
 
     def _label(self, value: Value) -> str:
         """The name of a value, unless it is the only one, and its temperature."""
-        if self.average._transition:
-            return self.average._transition
-        name = "" if self.average._names == (value.origin.name,) else f"{value.origin.name}, "
+        if self.average.transition:
+            return self.average.transition
+        name = "" if self.average.names == (value.origin.name,) else f"{value.origin.name}, "
         return f"{name}{value.temperature_K:g} K"
 
     def _lines_of(self, value: Value, error: float, start: str) -> list[str]:
         """A value, with the doubts on it. Their advice is left out: the loop acts by itself."""
         facts = without_advice(full_reasons(value))
-        text = "; ".join(facts) if math.isnan(value.mean) else value._with_errors()
+        text = "; ".join(facts) if math.isnan(value.mean) else value.with_errors()
         state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
-        name = self.average._transition or f"{value.temperature_K:g} K"
+        name = self.average.transition or f"{value.temperature_K:g} K"
         lines = [f"{start}{name}   {text}   {state}"]
         if not math.isnan(value.mean) and value.verdict != "ok":
             lines += [f"    {fact}" for fact in facts]
@@ -321,9 +321,9 @@ class Rounds:
         kelvins = self.average.temperatures_K
         return [
             replace(value, observable=name)
-            for name in self.average._names
+            for name in self.average.names
             for kelvin in kelvins
-            for value in entry._of(name, kelvin)
+            for value in entry.of(name, kelvin)
         ]
 
     def _numbers(self) -> str:
@@ -333,12 +333,12 @@ class Rounds:
             if dft is not None and dft.verdict != "invalid":
                 text, verdict = f"DFT {dft}", dft.verdict
             elif value.verdict != "invalid":
-                text, verdict = value._with_errors(), value.verdict
+                text, verdict = value.with_errors(), value.verdict
             else:
                 continue
-            is_alone = self.average._names == (value.origin.name,)
+            is_alone = self.average.names == (value.origin.name,)
             name = "" if is_alone else f"{value.origin.name} = "
-            place = "" if self.average._transition else f" at {value.temperature_K:g} K"
+            place = "" if self.average.transition else f" at {value.temperature_K:g} K"
             doubt = "" if verdict == "ok" else f" ({verdict})"
             texts.append(f"{name}{text}{place}{doubt}")
         more = [f"and {len(texts) - _MOST_TOLD} more (--status)"] if texts[_MOST_TOLD:] else []
@@ -346,7 +346,7 @@ class Rounds:
 
     def sentence(self, n_done: int | None = None) -> str:
         """Where the work stands after `n_done` calculations, or after those of the last round."""
-        aim, most, numbers = self.average._aim, self.file.settings.dft.calculations, self._numbers()
+        aim, most, numbers = self.average.aim, self.file.settings.dft.calculations, self._numbers()
         if n_done is None:
             n_done = self.rounds[-1].n_calculations if self.rounds else 0
         if self.is_done:

@@ -26,7 +26,7 @@ class Occupancies:
 
     def __init__(self, box: Box, state: State) -> None:
         phase = box.context.store.phase
-        self._box = box
+        self.box = box
         self._kT_eV = thermal_energy_eV(state.temperature_K)
         self._types = box.context.types_of(phase.axis).tolist()
         self._sites = [np.flatnonzero(phase.atoms.symbols == element) for element in phase.axis]
@@ -61,11 +61,11 @@ class Occupancies:
         side = int(self._excess < 0)
         host, guest = self._types[side], self._types[1 - side]
         there_eV, back_eV = (
-            changes_eV(self._box, *pair, _N_CHANGED, self._sites[side])
+            changes_eV(self.box, *pair, _N_CHANGED, self._sites[side])
             for pair in ((host, guest), (guest, host))
         )
         if not self._excess:  # halfway between the two kinds
-            back_eV = changes_eV(self._box, guest, host, _N_CHANGED, self._sites[1])
+            back_eV = changes_eV(self.box, guest, host, _N_CHANGED, self._sites[1])
         self.loss_eV = float(there_eV.mean() + back_eV.mean()) / 2
         mu_eV = np.sign(0.5 - side) * (there_eV.mean() - self.loss_eV)
         return np.array([0.0, mu_eV + self._compute_ideal_eV(self._excess)])

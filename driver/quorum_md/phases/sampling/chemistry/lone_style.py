@@ -32,13 +32,13 @@ def supply_lone_style(box: Box) -> Iterator[Box]:
                     forces[:] = all_forces[ids.ravel() - 1]
         except BaseException as error:  # noqa: BLE001
             failures.append(error)
-        box._lmp.fix_external_set_energy_global(LONE_FIX, energy)
+        box.lmp.fix_external_set_energy_global(LONE_FIX, energy)
 
-    with Evaluator(box.context, box.label, log, box._frame) as source:
+    with Evaluator(box.context, box.label, log, box.frame) as source:
         source.do("log none")
         if box.comm.rank == 0:
             log.unlink()
-        box._lmp.set_fix_external_callback(LONE_FIX, add_forces)
+        box.lmp.set_fix_external_callback(LONE_FIX, add_forces)
         yield box
     if failures and not isinstance(failures[0], QuorumError):
         raise failures[0]
@@ -46,10 +46,10 @@ def supply_lone_style(box: Box) -> Iterator[Box]:
 
 def _evaluate_scaled(box: Box, source: Evaluator) -> tuple[float, Array]:
     """Return λ times the energy and forces (N, 3) of the atoms of a box, in LAMMPS's units."""
-    columns = [box._local(name).ravel() for name in ("id", "type")]
-    rows = box._all(np.column_stack([*columns, box._local("x")]))
+    columns = [box.local(name).ravel() for name in ("id", "type")]
+    rows = box.all(np.column_stack([*columns, box.local("x")]))
     rows = rows[np.argsort(rows[:, 0])]
     source.set_types(rows[:, 1].astype(int))
     energy_eV, forces_eV_A = source.evaluate(box.cell_A, rows[:, 2:])
-    factor = box._lmp.extract_variable(COUPLING) / box.units.energy_eV
+    factor = box.lmp.extract_variable(COUPLING) / box.units.energy_eV
     return factor * energy_eV, factor * forces_eV_A

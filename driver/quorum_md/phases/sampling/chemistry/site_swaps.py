@@ -33,7 +33,7 @@ class SiteSwaps(Swaps):
     ) -> None:
         super().__init__(box, kelvin, dict.fromkeys(box.context.store.phase.axis, 0.5), generator)
         self.sites = sites
-        self.has_rates = bool(self._tables or self._is_native)
+        self.has_rates = bool(self.tables or self.is_native)
         self._names = [f"quorum_sites{k}" for k in range(len(sites.classes))]
         self._groups = np.empty(0, dtype=int)  # the sublattice of each atom
         self.follow(np.arange(box.n_atoms))
@@ -41,20 +41,20 @@ class SiteSwaps(Swaps):
     def follow(self, order: Integers) -> None:
         """Assign the atoms to the sublattices, if `order` (N,) has the atom on each site."""
         groups = self.sites.groups[np.argsort(order)]
-        if not (self._tables or np.array_equal(groups, self._groups)):
+        if not (self.tables or np.array_equal(groups, self._groups)):
             for k, name in enumerate(self._names):
                 if len(self._groups):
-                    self._box.do(f"group {name} clear")
-                self._box.do(
+                    self.box.do(f"group {name} clear")
+                self.box.do(
                     f"group {name} id {' '.join(map(str, np.flatnonzero(groups == k) + 1))}"
                 )
         self._groups = groups
 
     def arrange(self) -> None:
         """Give the box a random arrangement within the targets, and guess μ from single changes."""
-        box, sites = self._box, self.sites
-        box.set_types(self._types[sites.draw_marks(self._generator)])
-        first, second = self._types.tolist()
+        box, sites = self.box, self.sites
+        box.set_types(self.types[sites.draw_marks(self.generator)])
+        first, second = self.types.tolist()
         energies_eV = []
         for k in range(len(sites.targets)):
             among = np.flatnonzero(sites.classes[sites.groups] == k)
@@ -65,53 +65,53 @@ class SiteSwaps(Swaps):
             )
         sites.guess_mu(np.array(energies_eV))
 
-    def _make_constraint(self) -> Constraint:
-        return make_constraint(self.sites, self._types, self._groups)
+    def make_constraint(self) -> Constraint:
+        return make_constraint(self.sites, self.types, self._groups)
 
     def apply(self) -> None:
         """Switch the swaps on, with the present settings of `sites`. `Box.set_up` must follow."""
-        if self._tables:
+        if self.tables:
             return
-        box = self._box
-        _, mu_eV, targets, kappa_eV, *_ = self._make_constraint()
+        box = self.box
+        _, mu_eV, targets, kappa_eV, *_ = self.make_constraint()
         mus, half = mu_eV / box.units.energy_eV, kappa_eV / box.units.energy_eV / 2
-        box.do(*(f"unfix {name}" for name in self._names if self._is_on))
-        if not self._is_native:
+        box.do(*(f"unfix {name}" for name in self._names if self.is_on))
+        if not self.is_native:
             self._add_site_terms(mus[:, 1], targets[:, 1], 2 * half)
         for name, own_mus, own_targets in zip(self._names, mus, targets, strict=True):
-            rest = f"{seed_of(self._generator)} {self._kelvin}"
-            if self._is_native:
-                words = self._write_ensemble(own_mus, half, own_targets)
+            rest = f"{seed_of(self.generator)} {self.kelvin}"
+            if self.is_native:
+                words = self.write_ensemble(own_mus, half, own_targets)
                 words += f" rates {math.ceil(2 * PROBED_SHARE * self.sites.size)}"
                 box.do(
                     f"fix {name} {name} quorum/swap {EVERY} {self.sites.size // 4} {rest} {words}"
                 )
             else:
-                words = f"ke no semi-grand yes types {' '.join(map(str, self._types))} mu 0 0"
+                words = f"ke no semi-grand yes types {' '.join(map(str, self.types))} mu 0 0"
                 n_trials = _WHOLE_TRIALS // len(self._names)
                 box.do(f"fix {name} {name} atom/swap {EVERY} {n_trials} {rest} {words}")
-        self._is_on = True
+        self.is_on = True
 
     def _add_site_terms(self, mus: Array, targets: Array, kappa: float) -> None:
         terms = (
             f"{kappa}*(c_{name}-{target})^2-({mu})*c_{name}"
             for name, mu, target in zip(self._names, mus, targets, strict=True)
         )
-        self._box.do(f"variable quorum_bias equal ({'+'.join(terms)})/{len(self._names)}")
-        if not self._is_on:
-            self._box.do(f"variable quorum_is atom type=={self._types[1]}")
-            self._box.do(*(f"compute {name} {name} reduce ave v_quorum_is" for name in self._names))
-            self._add_bias()
+        self.box.do(f"variable quorum_bias equal ({'+'.join(terms)})/{len(self._names)}")
+        if not self.is_on:
+            self.box.do(f"variable quorum_is atom type=={self.types[1]}")
+            self.box.do(*(f"compute {name} {name} reduce ave v_quorum_is" for name in self._names))
+            self.add_bias()
 
     def start_rates(self) -> None:
         """Do nothing, as these swaps measure their rates from the start."""
 
     def measure_rates(self, frame: Frame) -> Array:
         """Return Bennett's sums (classes, 2) at the present frame, sorted by its sites."""
-        if self._tables:
-            constraint = make_constraint(self.sites, self._types, self.sites.groups)
-            return self.sites.pool(sum_rates(self._tables, frame, constraint))
-        rates = [[self._box.entry_of_fix(name, k) for k in RATE_ENTRIES] for name in self._names]
+        if self.tables:
+            constraint = make_constraint(self.sites, self.types, self.sites.groups)
+            return self.sites.pool(sum_rates(self.tables, frame, constraint))
+        rates = [[self.box.entry_of_fix(name, k) for k in RATE_ENTRIES] for name in self._names]
         return self.sites.pool(np.array(rates))
 
     def mark_second(self, frame: Frame) -> Array:

@@ -134,7 +134,7 @@ class Exchanges:
     """Exchanges of unlike atoms within each sublattice of an alloy, or of a solid solution."""
 
     def __init__(self, box: Box) -> None:
-        self._box, phase = box, box.context.store.phase
+        self.box, phase = box, box.context.store.phase
         groups = phase.alloy.groups if phase.alloy else [phase.axis]
         self._groups = [box.context.types_of(group).tolist() for group in groups]
         self._types = box.look()[0].types
@@ -142,7 +142,7 @@ class Exchanges:
 
     def start(self, kelvin: float, generator: np.random.Generator, is_scaled: bool) -> None:
         """Switch the swaps on. `Box.set_up` must follow."""
-        box, counts = self._box, np.bincount(self._types)
+        box, counts = self.box, np.bincount(self._types)
         pairs = [pair for group in self._groups for pair in combinations(group, 2)]
         # a rare element gets more than its share, as its atoms are the slowest to settle
         weights = np.array([counts[i] * counts[j] / (counts[i] + counts[j]) for i, j in pairs])
@@ -183,37 +183,37 @@ class Swaps:
     def __init__(
         self, box: Box, kelvin: float, targets: Mapping[str, float], generator: np.random.Generator
     ) -> None:
-        self._box, self._kelvin, self._generator = box, kelvin, generator
-        self._types, self.targets = box.context.types_of([*targets]), np.array([*targets.values()])
+        self.box, self.kelvin, self.generator = box, kelvin, generator
+        self.types, self.targets = box.context.types_of([*targets]), np.array([*targets.values()])
         self.kappa_kT = KAPPA_KT
-        self._is_native = box.context.potential.is_model_alone
-        self._is_on = False
+        self.is_native = box.context.potential.is_model_alone
+        self.is_on = False
         self.has_rates = False
         self._share = box.context.store.phase.mixing_share
         self.mu_eV = np.zeros(len(targets))
-        renew_lists_at_swaps(box, self._types.tolist())
-        self._tables = find_swap_tables(box, self._types)
+        renew_lists_at_swaps(box, self.types.tolist())
+        self.tables = find_swap_tables(box, self.types)
 
     @property
     def is_local(self) -> bool:
         """True if a trial evaluates only the neighbours of its atom, so that there are many."""
-        return bool(self._tables or self._is_native)
+        return bool(self.tables or self.is_native)
 
     @property
     def _kappa_eV(self) -> float:
-        return self.kappa_kT * thermal_energy_eV(self._kelvin)
+        return self.kappa_kT * thermal_energy_eV(self.kelvin)
 
     def guess_mu_eV(self) -> Array:
         """∂g/∂c of an ideal solution, with the mean energy of changing a few single atoms."""
-        first, *others = self._types.tolist()
+        first, *others = self.types.tolist()
         means_eV = [0.0]
         for other in others:
-            there = changes_eV(self._box, first, other, 4)
-            back = -changes_eV(self._box, other, first, 4)
+            there = changes_eV(self.box, first, other, 4)
+            back = -changes_eV(self.box, other, first, 4)
             means_eV.append(
                 np.mean([direction.mean() for direction in (there, back) if len(direction)])
             )
-        ideal_eV = thermal_energy_eV(self._kelvin) * np.log(self.targets / self.targets[0])
+        ideal_eV = thermal_energy_eV(self.kelvin) * np.log(self.targets / self.targets[0])
         return np.asarray(means_eV + ideal_eV)
 
     def slopes_eV(self, fractions: Array) -> Array:
@@ -223,76 +223,76 @@ class Swaps:
 
     def start(self, mu_eV: Array, kappa_kT: float | None = None) -> None:
         """Switch the swaps on, or give them another μ and κ. `Box.set_up` must follow."""
-        box, self.mu_eV = self._box, mu_eV - mu_eV[0]
+        box, self.mu_eV = self.box, mu_eV - mu_eV[0]
         self.kappa_kT = kappa_kT or self.kappa_kT
-        if self._tables:
+        if self.tables:
             return
         mus, half = self.mu_eV / box.units.energy_eV, self._kappa_eV / box.units.energy_eV / 2
-        seed, types = seed_of(self._generator), f"types {' '.join(map(str, self._types))}"
-        if self._is_on:
+        seed, types = seed_of(self.generator), f"types {' '.join(map(str, self.types))}"
+        if self.is_on:
             box.do("unfix quorum_swaps")
-        if self._is_native:
-            trials = f"{EVERY} {box.n_atoms // 5} {seed} {self._kelvin}"
-            ensemble = self._write_ensemble(mus, half, self.targets)
+        if self.is_native:
+            trials = f"{EVERY} {box.n_atoms // 5} {seed} {self.kelvin}"
+            ensemble = self.write_ensemble(mus, half, self.targets)
             ensemble += f" rates {math.ceil(PROBED_SHARE * box.n_atoms)}" if self.has_rates else ""
             box.do(f"fix quorum_swaps all quorum/swap {trials} {ensemble}")
         else:
             self._add_term(mus, half)
-            trials, zeros = f"{EVERY} 20 {seed} {self._kelvin}", " 0" * len(mus)
+            trials, zeros = f"{EVERY} 20 {seed} {self.kelvin}", " 0" * len(mus)
             box.do(
                 f"fix quorum_swaps all atom/swap {trials} ke no semi-grand yes {types} mu{zeros}"
             )
-        self._is_on = True
+        self.is_on = True
 
-    def _write_ensemble(self, mus: Array, half: float, targets: Array) -> str:
+    def write_ensemble(self, mus: Array, half: float, targets: Array) -> str:
         """Return the keywords of fix quorum/swap, from energies in the units of LAMMPS."""
-        by_type = np.zeros((2, len(self._box.masses_Da)))
-        by_type[:, self._types - 1] = mus, targets
+        by_type = np.zeros((2, len(self.box.masses_Da)))
+        by_type[:, self.types - 1] = mus, targets
         of_mu, of_targets = (" ".join(map(str, row)) for row in by_type)
-        return f"types {' '.join(map(str, self._types))} sgc {of_mu} vcsgc {half} {of_targets}"
+        return f"types {' '.join(map(str, self.types))} sgc {of_mu} vcsgc {half} {of_targets}"
 
     def make_trials(self) -> None:
         """Make the trials that precede `EVERY` steps, unless a fix of LAMMPS makes them."""
-        if self._tables:
-            sweep(self._box, self._tables, self._make_constraint(), seed_of(self._generator))
+        if self.tables:
+            sweep(self.box, self.tables, self.make_constraint(), seed_of(self.generator))
 
-    def _make_constraint(self) -> Constraint:
-        kT_eV = thermal_energy_eV(self._kelvin)
-        return Constraint(self._types, self.mu_eV, self.targets, self._kappa_eV, kT_eV)
+    def make_constraint(self) -> Constraint:
+        kT_eV = thermal_energy_eV(self.kelvin)
+        return Constraint(self.types, self.mu_eV, self.targets, self._kappa_eV, kT_eV)
 
     def start_rates(self) -> None:
         """Prepare `measure_rates` for two elements, if the potential has local energies."""
         self.has_rates = self.is_local
-        if self._is_native:
+        if self.is_native:
             self.start(self.mu_eV)
-            self._box.set_up()
+            self.box.set_up()
 
     def measure_rates(self, frame: Frame) -> Array:
         """Return Bennett's sums (2,) for a rise and for a fall of x, at the present frame.
 
         That is a whole step. Halfway through a drift, where local swaps act, atoms are too cold.
         """
-        if self._tables:
-            return sum_rates(self._tables, frame, self._make_constraint())
-        return np.array([self._box.entry_of_fix("quorum_swaps", k) for k in RATE_ENTRIES])
+        if self.tables:
+            return sum_rates(self.tables, frame, self.make_constraint())
+        return np.array([self.box.entry_of_fix("quorum_swaps", k) for k in RATE_ENTRIES])
 
     def _add_term(self, mus: Array, half: float) -> None:
         """Add the energy of the swaps as a fix: fix atom/swap has no κ, but takes in that."""
-        box, others = self._box, self._types[1:].tolist()
+        box, others = self.box, self.types[1:].tolist()
         gaps = [f"(c_quorum_x{k}-{t})" for k, t in zip(others, self.targets[1:], strict=True)]
         squares = "+".join(f"{gap}^2" for gap in (*gaps, f"({'+'.join(gaps)})"))
         linear = "".join(f"-({mu})*c_quorum_x{k}" for k, mu in zip(others, mus[1:], strict=True))
         box.do(f"variable quorum_bias equal {half}*({squares}){linear}")
-        if self._is_on:
+        if self.is_on:
             return
         for k in others:
             box.do(f"variable quorum_is{k} atom (type=={k})/{self._share!r}")
             box.do(f"compute quorum_x{k} all reduce ave v_quorum_is{k}")
-        self._add_bias()
+        self.add_bias()
 
-    def _add_bias(self) -> None:
+    def add_bias(self) -> None:
         """Add the variable quorum_bias to the energy, once for each atom that swaps."""
-        self._box.do(
+        self.box.do(
             f"variable quorum_term atom {self._share!r}*v_quorum_bias",
             "variable quorum_zero equal 0",
             "fix quorum_term all addforce v_quorum_zero 0 0 energy v_quorum_term",
@@ -301,7 +301,7 @@ class Swaps:
 
     def marks(self, types: Integers) -> Array:
         """Return `mark_types` for the elements that swap."""
-        return mark_types(self._types, types)
+        return mark_types(self.types, types)
 
     def count(self, types: Integers) -> Array:
         """Return (elements,) the fractions among the atoms that swap."""
@@ -311,4 +311,4 @@ class Swaps:
         """The part of LAMMPS's potential energy that is of the swaps, not of the potential."""
         if self.is_local:
             return 0.0
-        return self._box.scalar_of_fix("quorum_term") * self._box.units.energy_eV
+        return self.box.scalar_of_fix("quorum_term") * self.box.units.energy_eV

@@ -48,7 +48,7 @@ class MoleculeWatch(Watch):
         return BREAKS if (distances_A[:, : len(self._longest_A)] > self._longest_A).any() else ""
 
     def order_of(self, scaled: Array, cell_A: Array) -> Integers | slice:
-        if self._is_melt:
+        if self.is_melt:
             return slice(None)
         arms_A = self._molecule.arms(self._molecule.whole(scaled)) @ cell_A
         return self._molecule.order_like(arms_A, self._arms @ cell_A)

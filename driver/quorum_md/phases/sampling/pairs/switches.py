@@ -60,7 +60,7 @@ class Switches:
         reference: str,
         generator: np.random.Generator,
     ) -> None:
-        self._box = box
+        self.box = box
         self._frame = frame
         self._tables = tables
         self._phase = box.context.store.phase
@@ -101,7 +101,7 @@ class Switches:
         return self._run_watched(self._advance_mixture, couplings, 1)
 
     def _advance_mixture(self, couplings: Array) -> Array:
-        box = self._box
+        box = self.box
         gaps_kT = np.empty(len(couplings))
         for step, coupling in enumerate(couplings):
             energy_eV, forces = box.evaluate(self._frame.cell_A, self._dynamics.positions_A)
@@ -138,11 +138,11 @@ class Switches:
         if self.reference == SPRINGS:
             return 0.0
         if self.reference == GAS:
-            return compute_fluid_excess_kT(self._box.n_atoms)
+            return compute_fluid_excess_kT(self.box.n_atoms)
         # the pairs beyond the cutoff of the table, to first order
         frame = self._frame._replace(scaled=self.scaled)
         (distances_A,) = find_pairs(frame, FLUID_REACH * self._sigma_A, "d")
-        whole_kT = self._compute_fluid(distances_A)[0].sum() / self._box.n_atoms
+        whole_kT = self._compute_fluid(distances_A)[0].sum() / self.box.n_atoms
         return float(whole_kT - self.compute_energies_kT()[1])
 
     def _compute_fluid(self, distances_A: Array) -> tuple[Array, Array]:
@@ -166,7 +166,7 @@ class Switches:
             before_A = self._dynamics.positions_A.copy()
             for _ in range(MOST_REPEATS):
                 new = advance(rows[end - _LOOK_STEPS : end])
-                self._box.context.after_steps(0)
+                self.box.context.after_steps(0)
                 if self._watch.is_on_sites(self.scaled, cell_A):
                     break
                 self._dynamics.positions_A[:] = before_A
@@ -179,12 +179,12 @@ class Switches:
         return np.concatenate(values)
 
     def _advance(self, weights: Array, angle: float, external: Array | None = None) -> Array:
-        angle *= self._box.context.system.file.settings.run.timestep_factor
+        angle *= self.box.context.system.file.settings.run.timestep_factor
         energies = self._dynamics.run(weights, angle / self._frequency, _FRICTION * angle, external)
-        if self._box.comm.size > 1:  # processors of different kinds round differently
-            self._box.comm.Bcast(energies)
-            self._box.comm.Bcast(self._dynamics.positions_A)
-        return energies / self._box.n_atoms
+        if self.box.comm.size > 1:  # processors of different kinds round differently
+            self.box.comm.Bcast(energies)
+            self.box.comm.Bcast(self._dynamics.positions_A)
+        return energies / self.box.n_atoms
 
 
 def _make_cosine(n_steps: int) -> Array:
