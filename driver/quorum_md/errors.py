@@ -103,9 +103,9 @@ def few(names: Iterable[str]) -> str:
     return ", ".join(first[:3]) + (f" and {len(first) - 3} more" if len(first) > 3 else "")
 
 
-def warn(message: str) -> None:
-    """Issue a `QuorumWarning` that points at the caller's caller."""
-    warnings.warn(message, QuorumWarning, stacklevel=3)
+def warn(message: object) -> None:
+    """Issue a sentence or a `Reason` as a `QuorumWarning` that points at the caller's caller."""
+    warnings.warn(QuorumWarning(message), stacklevel=3)
 
 
 def _show_warning(message, category, filename, lineno, file=None, line=None) -> None:  # type: ignore[no-untyped-def]

@@ -21,7 +21,6 @@ from quorum_md.analysis.transport import (
 )
 from quorum_md.analysis.transport.heat_flux import species_in
 from quorum_md.base.files import with_digests
-from quorum_md.base.reasons import full_sentences
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.departures import Departure
@@ -65,7 +64,7 @@ def test_long_runs_are_ok_and_short_ones_are_not():
             if measured.verdict == "ok":
                 z.append((value - KAPPA * power) / error)
             elif time == 50:
-                assert full_sentences(measured, measured.doubts)[0].kind == "short_run"
+                assert measured.doubts[0].kind == "short_run"
             elif time == 3:  # by chance, in one of 200 such runs
                 assert seed == 6 and error > value / 3 and len(measured.doubts) == 1
     assert verdicts[3].count("ok") == 11 and "ok" not in verdicts[50] + verdicts[300]
@@ -115,7 +114,7 @@ def test_a_solid_must_have_vibrated_often(period, expected):
         + 0.1 * lfilter([1, -1], [1, -1.6, 0.8], NOISE[0])
     )
     measured = conductivity(table(axes(CURRENT) | {"Temp": kelvins}))
-    assert [x.kind for x in full_sentences(measured, measured.doubts)] == expected
+    assert [x.kind for x in measured.doubts] == expected
 
 
 def test_a_stress_that_stays_gives_no_viscosity():

@@ -136,6 +136,8 @@ def leaves(value, path):
     yield path, value
     if is_dataclass(value):
         names = {x.name for x in fields(value)}
+        if "reason_details" in names:
+            names ^= {"reason_details", "reasons"}
         if hasattr(value, "sampling_error"):
             names |= {"mean", "sampling_error", "model_error", "members", "unit"}
         for name in sorted(x for x in names if not x.startswith("_") and hasattr(value, x)):

@@ -6,7 +6,7 @@ import lzma
 import pickle
 import pkgutil
 import warnings
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 import h5py
 import numpy as np
@@ -15,7 +15,7 @@ import released_types
 import yaml
 from released_types import RELEASED, declaration_of, leaves, types_in
 
-from quorum_md.base.reasons import Detail, Kind, Reason, full_sentences
+from quorum_md.base.reasons import Detail, Kind, Reason
 
 VERSIONS = sorted(path.stem for path in RELEASED.glob("*.jsonl"))
 REASON = Reason(Kind.DRIFT, "it moves", "wait", "invalid")
@@ -36,17 +36,16 @@ def changes_of(name, before):
     """Defaults that differ, types that an argument has lost, and new types that are returned."""
     thing = pkgutil.resolve_name(name)
     now = declaration_of(thing)
-    for former, types in before["takes"].items():
-        argument = former
+    for argument, types in before["takes"].items():
         if argument not in now["takes"]:  # test_released_surface.py checks the names
             continue
         default = now["defaults"].get(argument)
-        if before["defaults"].get(former, default) != default:
-            yield f"{name}({former}): {before['defaults'][former]} -> {default}"
+        if before["defaults"].get(argument, default) != default:
+            yield f"{name}({argument}): {before['defaults'][argument]} -> {default}"
         taken = {*now["takes"][argument]}
         lost = {*types} - taken - ({"int"} if "float" in taken else set())
         if lost and ("other" not in taken or "other" in types):
-            yield f"{name}({former}): takes no {', '.join(sorted(lost))}"
+            yield f"{name}({argument}): takes no {', '.join(sorted(lost))}"
     if not isinstance(thing, type) and not {*now["returns"]} <= {*before["returns"]}:
         yield f"{name}: returns {', '.join(now['returns'])}"
 
@@ -77,9 +76,8 @@ def test_results_keep_their_types(results, version):
 
 
 def test_all_text_in_results_is_plain(results):
-    texts = [
-        pair for name, x in results.items() for pair in leaves(x, name) if isinstance(pair[1], str)
-    ]
+    found = (pair for name, x in results.items() for pair in leaves(x, name))
+    texts = [(path, x) for path, x in found if isinstance(x, str)]
     assert sum(path.endswith(".reasons[]") for path, _ in texts) > 10
     assert not {path for path, text in texts if type(text) is not str}
 
@@ -88,10 +86,10 @@ def test_results_can_be_saved(results, tmp_path):
     for name, result in results.items():
         if not hasattr(result, "numbers") or not hasattr(result, "reasons"):
             continue
-        result = replace(result, reasons=[*result.reasons, REASON])
+        result = replace(result, reason_details=[*result.reason_details, REASON])
         words = {key: getattr(result, key) for key in ("verdict", "reasons", "reason_kinds")}
         assert "other" not in result.reason_kinds, name
-        tables = [words, {key: result.numbers()[key] for key in words}, asdict(result)["reasons"]]
+        tables = [words, {key: result.numbers()[key] for key in words}]
         assert tables[0] == tables[1]
         assert json.loads(json.dumps(tables)) == yaml.safe_load(yaml.safe_dump(tables)) == tables
         with h5py.File(tmp_path / "results.h5", "w") as file:
@@ -102,8 +100,6 @@ def test_results_can_be_saved(results, tmp_path):
 
 
 def through_pickle(result):
-    if hasattr(result, "balance"):  # a transition of `phases` refers to local functions
-        result = replace(result, balance=None)
     return pickle.loads(pickle.dumps(result))
 
 
@@ -114,22 +110,26 @@ def test_a_transition_of_phases_can_be_pickled(results):
 @pytest.mark.parametrize("again", [replace, copy.copy, copy.deepcopy, through_pickle])
 def test_copies_keep_the_parts_of_reasons(results, again):
     for result in (x for x in results.values() if hasattr(x, "reasons")):
-        other = again(replace(result, reasons=["my own", REASON]))
+        other = again(replace(result, reason_details=["my own", REASON]))
+        assert other.reasons == ["my own", "it moves; wait"]
         assert [*map(type, other.reasons)] == [str, str]
         assert other.reason_kinds == ["other", "drift"]
         assert vars(other.reason_details[1]) == vars(REASON)
-        assert replace(other, reasons=other.reasons[1:]).reason_kinds == ["drift"]
-        assert "_sentences" not in asdict(other)
 
 
-@pytest.mark.parametrize(
-    ("name", "field"), [("average", "notes"), ("series", "notes"), ("run", "doubts")]
-)
-def test_notes_and_doubts_are_plain_too(results, name, field):
-    result = replace(replace(results[name], **{field: (REASON, Detail("by the way"))}))
-    texts = getattr(result, field)
-    assert isinstance(texts, tuple) and [*map(type, texts)] == [str, str]
-    assert [*map(type, full_sentences(result, texts))] == [Reason, Detail]
+@pytest.mark.parametrize("name", ["free energies", "melting point", "transition"])
+def test_users_give_reasons_as_sentences(results, name):
+    """The manual shows the argument `reasons` of these classes."""
+    result = replace(results[name], verdict="invalid", reasons=["my own"])
+    assert result.reasons == ["my own"]
+    assert [(x.kind, x.level) for x in result.reason_details] == [("other", "invalid")]
+
+
+@pytest.mark.parametrize("name", ["average", "position"])
+def test_notes_are_plain_too(results, name):
+    result = replace(replace(results[name], notes=["mind this", Detail("by the way")]))
+    assert [*map(type, result.notes)] == [str, str]
+    assert [x for x in result.notes if x in result.details] == ["by the way"]
 
 
 @pytest.mark.parametrize("version", sorted(x.name[:5] for x in RELEASED.glob("*.pickle.xz")))

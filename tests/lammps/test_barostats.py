@@ -9,7 +9,6 @@ import pytest
 import lammps
 from lammps_tools import run_lammps
 from quorum_md.averages.timeseries import variance_of_mean
-from quorum_md.base.reasons import full_sentences
 from quorum_md.runs.ensemble_checks import heat_ratio, work_ratio
 from quorum_md.runs.lammps import load_run
 
@@ -83,6 +82,6 @@ def test_a_barostat_keeps_the_temperature_of_its_start(tmp_path):
     first = "fix move all nph iso 0 0 0.5\n" + LANGEVIN + equilibration
     run = silicon(tmp_path, first, runs=[2])
     assert run.steps[0] >= 3000
-    assert full_sentences(run, run.doubts)[0].kind == "wrong_ensemble"
+    assert run.doubts[0].kind == "wrong_ensemble"
     again = "unfix move\nfix move all nph iso 0 0 0.5\n"
     assert not silicon(tmp_path, first + again, runs=[2]).doubts

@@ -313,7 +313,9 @@ def test_an_error_beyond_the_longest_run_costs_no_further_dft():
 def measured(name, mean, spread, noise=1e-4, kelvin=300.0):
     members = mean + spread * np.linspace(-1, 1, 16)
     origin = Origin(name, "Å", {"f" * 64: "model.pt"}, runs=(f"{kelvin}",))
-    result = from_members(mean, 1e-3, members, noise, verdict="ok", reasons=[], origin=origin)
+    result = from_members(
+        mean, 1e-3, members, noise, verdict="ok", reason_details=[], origin=origin
+    )
     return result, values_of(result, kelvin, name)[0]
 
 
@@ -328,7 +330,7 @@ def test_a_value_is_a_result():
 
 
 def test_a_reason_of_an_old_folder_has_the_words_of_today(template):
-    keep("learn.toml", [Value(300.0, reasons=["the run left what the committee knows"])])
+    keep("learn.toml", [Value(300.0, reason_details=["the run left what the committee knows"])])
     content = read_json(path := Path("learn/rounds.json"), "")
     del content["rounds"][0]["values"][0]["reason_details"]
     write_json(path, content | {"version": 4})
@@ -342,7 +344,9 @@ def test_the_json_is_read_by_combine_and_the_figure_marks_invalid_rounds(
     pairs = {(x, t): measured(x, mean, 2e-3, kelvin=t) for x, mean in (("a", 3.0), ("c", 5.0))
              for t in (300.0, 600.0)}  # fmt: skip
     values = [value for _, value in pairs.values()]
-    left = [Value(x.temperature_K, reasons=["left"], observable=x.observable) for x in values]
+    left = [
+        Value(x.temperature_K, reason_details=["left"], observable=x.observable) for x in values
+    ]
     rounds = keep("learn.toml", left, values, values)
     capsys.readouterr()
     assert main(["learn", "learn.toml", "--status", "--json"]) == 0

@@ -8,7 +8,7 @@ import pytest
 from scipy.stats import norm
 from two_phase_data import Model, bulk_job, pinned_job
 
-from quorum_md.base.reasons import Kind, full_reasons
+from quorum_md.base.reasons import Kind
 from quorum_md.pinning import report
 from quorum_md.pinning.bulk import bulk
 from quorum_md.pinning.jobs import name_wall_columns
@@ -97,5 +97,5 @@ def test_a_wall_that_is_never_touched_changes_nothing():
 def test_a_wall_that_presses_hard_casts_doubt_on_the_melting_point(onset, stiffness):
     job = make_walled_job(1, onset, stiffness, correlation=0.3, n=30_000)
     melting = branch([judge(job)]).melting
-    doubts = [x.kind for x in full_reasons(melting) if x.level == "doubtful"]
+    doubts = [x.kind for x in melting.reason_details if x.level == "doubtful"]
     assert melting.verdict == "doubtful" and Kind.WALL in doubts

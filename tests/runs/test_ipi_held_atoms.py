@@ -4,7 +4,6 @@ import numpy as np
 import pytest
 
 from ipi_like import INPUT, harmonic_run, write_run
-from quorum_md.base.reasons import full_sentences
 from quorum_md.runs.ensemble_checks import heat_ratio
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.records import read_records, write_records
@@ -57,7 +56,7 @@ def test_a_canonical_run_passes(tmp_path, n_atoms, n_held, text):
 
 def test_another_ensemble_still_fails(tmp_path):
     run = run_of(tmp_path, 2, 3, INPUT, False)
-    assert [x.kind for x in full_sentences(run, run.doubts)] == ["wrong_ensemble"]
+    assert [x.kind for x in run.doubts] == ["wrong_ensemble"]
 
 
 def test_atoms_that_a_file_holds_are_not_counted(tmp_path):

@@ -10,7 +10,6 @@ import forked
 import remd_tools
 from lammps_tools import LMP
 from quorum_md import QuorumError, average, load_runs
-from quorum_md.base.reasons import full_sentences
 from quorum_md.observables.frames import measure_atomic_volume_A3
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.records import read_records, write_records
@@ -81,7 +80,7 @@ def test_the_stated_overheating_is_that_of_the_moving_atoms(run, fixes, percent)
     write_records("run.h5", [logged])
     for each in (logged, *read_records("run.h5", discard=0)):
         assert each.moving_part == pytest.approx(2 / 3)
-        doubts = [x for x in full_sentences(each, each.doubts) if x.kind == "wrong_ensemble"]
+        doubts = [x for x in each.doubts if x.kind == "wrong_ensemble"]
         expected = [("invalid", True)] if percent else []
         assert [(x.level, f" {percent} % too hot" in x) for x in doubts] == expected
 

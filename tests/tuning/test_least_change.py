@@ -92,7 +92,9 @@ def test_the_pressure_gives_the_derivative_of_the_volume_with_less_noise():
 
 def test_corrections_converge_for_a_response_that_is_not_linear():
     def result(mean):
-        return from_members(mean, 1.0, np.empty(0), 0.0, verdict="ok", reasons=[], origin=Origin())
+        return from_members(
+            mean, 1.0, np.empty(0), 0.0, verdict="ok", reason_details=[], origin=Origin()
+        )
 
     asked, misses = np.array([300.0]), []
     for _ in range(3):

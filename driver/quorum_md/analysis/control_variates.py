@@ -23,9 +23,6 @@ from ..base.reasons import (
     OF_MEMBERS,
     Detail,
     Kind,
-    full_reasons,
-    full_sentences,
-    kind_of,
     verdict_of,
 )
 from ..errors import QuorumError, progress
@@ -94,8 +91,8 @@ class ControlVariates:
         if np.sum(sharp.model_error_noise) >= np.sum(result.model_error_noise):
             return result
         of_noise = OF_MEMBERS - {Kind.FAR_MEMBERS}
-        reasons = [x for x in full_reasons(result) if kind_of(x) not in of_noise]
-        reasons += [x for x in full_reasons(sharp) if kind_of(x) in of_noise]
+        reasons = [x for x in result.reason_details if x.kind not in of_noise]
+        reasons += [x for x in sharp.reason_details if x.kind in of_noise]
         is_covered = np.all(sharp.model_error < 1.25 * result.model_error_or_bound)
         if reasons and result.verdict == "ok" and is_covered:
             return result  # the doubts are on the sharper estimate, which confirms the plain one
@@ -105,8 +102,8 @@ class ControlVariates:
             members=result.mean + sharp.members - sharp.mean,
             members_statistical_error=noise + np.zeros_like(sharp.members),
             verdict=verdict_of(reasons),
-            reasons=reasons,
-            notes=[*full_sentences(sharp, sharp.notes), _NOTE],
+            reason_details=reasons,
+            notes=[*sharp.notes, _NOTE],
             **{name: getattr(sharp, name) for name in _OF_MEMBERS},
         )
 

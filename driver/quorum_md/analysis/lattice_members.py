@@ -28,9 +28,6 @@ from ..base.reasons import (
     Kind,
     Reason,
     doubted,
-    full_reasons,
-    full_sentences,
-    kind_of,
     verdict_of,
 )
 from ..errors import QuorumError
@@ -248,13 +245,13 @@ class LatticeMembers:
         That is so if the verdict doubts it, or if the lattice model shows large higher orders.
         `steps` has the steps of each run in `run`, by its number and in their order there.
         """
-        reasons = [x for x in full_reasons(result) if kind_of(x) not in _OF_EXPANSION]
+        reasons = [x for x in result.reason_details if x.kind not in _OF_EXPANSION]
         is_doubted = len(reasons) < len(result.reasons)
         may_bend = result.method == "cumulant" and result.sigma_h.max() > 1
         is_plain = run.n_beads == 1 and not run.biases and run.reference_name == "mean"
         if not (is_plain and result.n_members > 1 and (is_doubted or may_bend)):
             return result
-        notes = full_sentences(result, result.notes)
+        notes = result.notes
         try:
             mean, noise = self._predict(steps, run, observable)
         except (_RefusedError, QuorumError) as refusal:  # the latter without a compiler
@@ -283,7 +280,7 @@ class LatticeMembers:
             model_error_uncorrected=uncorrected,
             model_error_noise=model_noise,
             verdict=verdict_of(reasons) if is_doubted else result.verdict,
-            reasons=reasons,
+            reason_details=reasons,
             notes=[note],
         )
 

@@ -92,7 +92,7 @@ def without_biases(read: Reader, discard: str | float, options: BiasOptions) -> 
     return [_doubted(run, doubt)]
 
 
-def _doubted(run: Run, doubt: str) -> Run:
+def _doubted(run: Run, doubt: Reason | None) -> Run:
     return replace(run, doubts=(doubt, *run.doubts)) if doubt else run
 
 

@@ -21,10 +21,6 @@ from ..base.reasons import (
     OF_MEMBERS,
     Kind,
     Reason,
-    as_reason,
-    full_reasons,
-    full_sentences,
-    kind_of,
     verdict_of,
 )
 from ..errors import QuorumError
@@ -147,14 +143,12 @@ def take_own_averages(
     """
     members, errors = result.members.copy(), result.members_statistical_error.copy()
     noise2 = np.square(result.model_error_noise)
-    reasons = full_reasons(result)
+    reasons = result.reason_details
     if len(own) == len(members) and run.reference_name == "mean":  # nothing is reweighted
-        reasons = [x for x in reasons if kind_of(x) not in OF_MEMBERS]
+        reasons = [x for x in reasons if x.kind not in OF_MEMBERS]
     elif len({*own, _find_driver(run)} - {None}) == len(members):  # only their mean is reweighted
         advice = "run the mean of the members in this state, and give that run first"
-        reasons = [
-            as_reason(x).but(advice=advice) if kind_of(x) in _OF_REACH else x for x in reasons
-        ]
+        reasons = [x.but(advice=advice) if x.kind in _OF_REACH else x for x in reasons]
     for member, average in own.items():
         _check_axes(result, average)
         doubts = _judge_own_average(run, result, expanded, member, average)
@@ -165,7 +159,7 @@ def take_own_averages(
     centred = np.broadcast_to(noise2 * (1 - 1 / len(members)), members.shape)
     model, uncorrected, noise = (x[()] for x in spread(members, centred))
     stale = unresolved(result.model_error, result.model_error_noise)
-    notes = [x for x in full_sentences(result, result.notes) if x not in stale]
+    notes = [x for x in result.notes if x not in stale]
     digests = [*result.origin.runs, *(x for average in own.values() for x in average.run.digests)]
     return replace(
         result,
@@ -175,7 +169,7 @@ def take_own_averages(
         model_error_uncorrected=uncorrected,
         model_error_noise=noise,
         verdict=verdict_of(reasons),
-        reasons=reasons,
+        reason_details=reasons,
         notes=[*notes, *unresolved(model, noise)],
         origin=replace(result.origin, runs=(*digests,)),
         own_runs=(*own,),

@@ -13,7 +13,7 @@ from ..averages.origin import Origin
 from ..averages.result import PlainResult
 from ..averages.reweighting import Reweighted
 from ..base.files import from_json
-from ..base.reasons import full_sentences
+from ..base.reasons import Reason
 from ..base.tables import PathLike
 from ..base.text import read_text
 from ..base.unit_symbols import split_per, symbol
@@ -49,6 +49,8 @@ def as_json(report: Any) -> Any:
         return {key: as_json(value) for key, value in report.items()}
     if isinstance(report, list | tuple):
         return [as_json(value) for value in report]
+    if isinstance(report, Reason):
+        return str(report)
     return None if isinstance(report, float) and not math.isfinite(report) else report
 
 
@@ -141,7 +143,7 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
     if kind != "LAMMPS" and Path(file).suffix != ".xml":
         raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
     sections = averages_of(file, observables, each="temperature")
-    notes = (note for x in sections for note in full_sentences(x.frames, x.frames.notes))
+    notes = (note for x in sections for note in x.frames.notes)
     for note in dict.fromkeys(notes):
         if isinstance(note, LeftOutRuns):
             warn(f"{file}: {note} (an option of `quorum reweight`; plot its --json file)")
@@ -256,5 +258,5 @@ def result_in(section: Mapping[str, Any], entry: Mapping[str, Any], name: str) -
     )
     keys = "sampling_error", "model_error", "model_error_noise"
     sampling, model, noise = (np.array(entry[key], dtype=float)[()] for key in keys)
-    verdict, reasons = entry.get("verdict", "ok"), with_reasons(entry)["reasons"]
+    verdict, reasons = entry.get("verdict", "ok"), with_reasons(entry)["reason_details"]
     return PlainResult(mean[()], sampling, model, noise, members, verdict, reasons, origin)

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 from ..base.electric import CHARGES, names_model
-from ..base.reasons import Detail, Kind, Reason, full_sentences
+from ..base.reasons import Detail, Kind, Reason, Sentence
 from ..base.tables import Column, PathLike
 from ..errors import QuorumError, warn
 from ..observables import (
@@ -68,10 +68,10 @@ _VELOCITY_TIMES = 200
 _PS_FS = 1e3
 
 
-def slowed(run: Run, series: Series, timestep_fs: float | None) -> str:
-    """The reason why the thermostat of a run spoils an observable of motion; "" if it does not."""
+def slowed(run: Run, series: Series, timestep_fs: float | None) -> Reason | None:
+    """The reason why the thermostat of a run spoils an observable of motion, or None."""
     if not run.damped:
-        return ""
+        return None
     remedy = "use a global one (temp/csvr or nvt in LAMMPS, svr in i-PI)"
     if run.damping_time_fs is None:
         return Reason(
@@ -83,7 +83,7 @@ def slowed(run: Run, series: Series, timestep_fs: float | None) -> str:
         )
     needed_fs = max(_LEAST_FS, _needed_fs(series, run.kT_eV, timestep_fs))
     if run.damping_time_fs >= needed_fs * (1 - 1e-6):
-        return ""
+        return None
     return Reason(
         Kind.DISTURBED_DYNAMICS,
         f"the thermostat damps every atom within {run.damping_time_fs / _PS_FS:.3g} ps (limit here "
@@ -147,12 +147,14 @@ class TrajectoryObservables:
             raise QuorumError(
                 f"--trajectory: got {len(trajectories)} for {len(runs)} run(s); give one for each"
             )
-        self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
+        self._faults: dict[str, Reason] = {}  # by observable, see `Observable.fault`
         self.runs: list[Run] = []  # with what their trajectories show
         # the runs of members follow that of their committee
         self._rdf_cutoff_A: float | None = like._rdf_cutoff_A if like else None
         self.controls: ControlVariates | None = None
-        self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
+        self._with_sources: dict[
+            str, list[tuple[Run, tuple[Sentence, ...]]]
+        ] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in plain}
         function = cache(_function)  # observables of one model share it
@@ -284,7 +286,7 @@ class TrajectoryObservables:
         notes = [f"{name}: {note}" for note in merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
             notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
-        own = [note for series in ordered for note in full_sentences(series, series.notes)]
+        own = [note for series in ordered for note in series.notes]
         doubts = {note.kind: note for note in own if isinstance(note, Reason)}
         if name.partition(":")[0] == _ORDER and self._has_frozen_order:
             doubts[_FROZEN_ORDER.kind] = _FROZEN_ORDER
@@ -294,7 +296,7 @@ class TrajectoryObservables:
             notes.append(f"{name}: {len(values)} of {n_frames} frames have positions")
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
         committee, axes = ordered[0].committee, ordered[0].axes
-        fault = self._faults.get(name, "")
+        fault = self._faults.get(name)
         observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
         observable = replace(observable, doubts=(*doubts.values(),), details=(*details,))
         if name.partition(":")[0] == _ORDER:
@@ -471,7 +473,7 @@ def _computed_sources(names: Sequence[str], run: Run) -> list[tuple[str, str]]:
 
 def _with_columns(
     run: Run, sources: Mapping[tuple[str, str], Series], volumes: Series | None
-) -> tuple[Run, tuple[str, ...]]:
+) -> tuple[Run, tuple[Sentence, ...]]:
     """The frames of a run that have positions, with columns for these series, and their notes."""
     endings = {"independent": "_ensemble", "paired": "_members", None: ""}
     named = {text + endings[series.committee]: series for (_, text), series in sources.items()}
@@ -544,12 +546,12 @@ def along_trajectories(
     return TrajectoryObservables(runs, names, beads, timestep_fs, like)
 
 
-def merged(notes_of_runs: Sequence[Sequence[str]]) -> list[str]:
+def merged(notes_of_runs: Sequence[Sequence[Sentence]]) -> list[str]:
     """Notes of several runs; of those that differ between runs only in their numbers, the first."""
     alike: dict[tuple[str, int], dict[str, None]] = {}  # by their words, and place among their like
     for notes in notes_of_runs:
         seen: Counter[str] = Counter()
-        for note in dict.fromkeys(notes):
+        for note in dict.fromkeys(map(str, notes)):
             words = re.sub(r"[\d.]+", "", note)
             alike.setdefault((words, seen[words]), {})[note] = None
             seen[words] += 1

@@ -26,10 +26,10 @@ _ALLOWED = 0.1  # accepted relative deviation: a long time step causes as much
 _SIGMAS = 3.5
 
 
-def barostat_doubt(ratio: float, error: float) -> str:
-    """Warning about a barostat for which −cov(V, P) is `ratio` kT; "" if the ratio is near 1."""
+def barostat_doubt(ratio: float, error: float) -> Reason | None:
+    """Warning about a barostat for which −cov(V, P) is `ratio` kT; None if the ratio is near 1."""
     if not _is_off(ratio, error):
-        return ""
+        return None
     return Reason(
         Kind.WRONG_ENSEMBLE,
         f"the barostat samples another ensemble: −cov(V, P) is {ratio:.2g} kT, expected 1",
@@ -38,13 +38,13 @@ def barostat_doubt(ratio: float, error: float) -> str:
     )
 
 
-def thermostat_doubt(ratio: float, error: float) -> str:
-    """Warning about a thermostat for which cov(K, K + U) is `ratio` ⟨K⟩ kT; "" if that is near 1.
+def thermostat_doubt(ratio: float, error: float) -> Reason | None:
+    """Warning about a thermostat for which cov(K, K + U) is `ratio` ⟨K⟩ kT; None if that is near 1.
 
     Ratios above 1 give no warning: K may count momenta that constraints remove.
     """
     if ratio > 1 or not _is_off(ratio, error):
-        return ""
+        return None
     return Reason(
         Kind.WRONG_ENSEMBLE,
         f"the thermostat samples another ensemble: cov(K, K + U) is {ratio:.2g} ⟨K⟩kT, expected 1",
@@ -52,10 +52,10 @@ def thermostat_doubt(ratio: float, error: float) -> str:
     )
 
 
-def fluctuation_doubt(growth: float, error: float) -> str:
-    """Warning about energies whose `growth_ratio` is not near 1; "" if it is."""
+def fluctuation_doubt(growth: float, error: float) -> Reason | None:
+    """Warning about energies whose `growth_ratio` is not near 1; None if it is."""
     if not _is_off(growth, error):
-        return ""
+        return None
     return Reason(
         Kind.WRONG_ENSEMBLE,
         f"energies grow {growth:.2g} times as much with temperature as they fluctuate, expected 1",

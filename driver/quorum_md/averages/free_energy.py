@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import InitVar, dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from operator import attrgetter
 from typing import Any
 
@@ -13,7 +13,13 @@ from numpy.typing import ArrayLike
 
 from ..base.arrays import Array
 from ..base.checks import expect
-from ..base.reasons import Kind, Reason, Sentences, doubted, full_reasons, kind_of, verdict_of
+from ..base.reasons import (
+    Kind,
+    Reason,
+    doubted,
+    take_sentences,
+    verdict_of,
+)
 from ..errors import QuorumError
 from .distance import FEWEST_ATOMS, compute_distances, describe_distances, judge_distances
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble, finite
@@ -26,6 +32,7 @@ from .result import Result, rounded
 from .verdict import Evidence, Order, judge_free_energy, worst
 
 
+@take_sentences
 @dataclass(frozen=True)
 class FreeEnergies(Result):
     """Free energies F_i − F_ref of the members, or their difference between two runs, in eV.
@@ -51,11 +58,10 @@ class FreeEnergies(Result):
     effective_samples: Array
     sigma_h: Array
     verdict: str
-    reasons: list[str]
+    reason_details: list[Reason]
     origin: Origin = field(default=Origin("free energy", "eV"), repr=False, compare=False)
     distances: Array | None = None
     _has_limit: bool = field(default=False, repr=False)  # the limit of the distances applies
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     mean = property(attrgetter("mean_eV"))
     members = property(attrgetter("members_eV"))
@@ -124,9 +130,9 @@ def judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
     return judge_distances(np.max(limited, axis=0), "run {members} alone, and compare the results")
 
 
-def _join_reasons(parts: Sequence[FreeEnergies]) -> list[str]:
+def _join_reasons(parts: Sequence[FreeEnergies]) -> list[Reason]:
     """Return the reasons of several runs, with a single one on their far members."""
-    others = (x for part in parts for x in full_reasons(part) if kind_of(x) != Kind.FAR_MEMBERS)
+    others = (x for part in parts for x in part.reason_details if x.kind != Kind.FAR_MEMBERS)
     return [*judge_far_members(parts), *others]
 
 
@@ -163,7 +169,7 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
         effective_samples=np.min([part.effective_samples for part, _ in parts], axis=0),
         sigma_h=np.max([part.sigma_h for part, _ in parts], axis=0),
         verdict=worst(*(part.verdict for part, _ in parts)),
-        reasons=_join_reasons([part for part, _ in parts]),
+        reason_details=_join_reasons([part for part, _ in parts]),
         **_join_distances([part for part, _ in parts]),
         origin=joined_origin(origins, origins[0].name, origins[0].unit),
     )
@@ -183,7 +189,7 @@ def shifts_with_errors(members_eV: Array, errors_eV: Array) -> FreeEnergies:
         effective_samples=unknown,
         sigma_h=unknown,
         verdict="ok",
-        reasons=[],
+        reason_details=[],
     )
 
 
@@ -277,7 +283,7 @@ def free_energies(
         effective_samples=overlaps.samples,
         sigma_h=overlaps.sigma_h,
         verdict=verdict,
-        reasons=reasons,
+        reason_details=reasons,
     )
     if not n_atoms:
         return result
@@ -391,6 +397,7 @@ class Curve:
 _MELTING_POINT = "melting point", "K"  # name and unit
 
 
+@take_sentences
 @dataclass(frozen=True)
 class MeltingPoint(Result):
     """A melting point with both errors, in K.
@@ -418,13 +425,12 @@ class MeltingPoint(Result):
     slope_eV_K: float
     slope_error_eV_K: float
     verdict: str
-    reasons: list[str]
+    reason_details: list[Reason]
     noise_K: float
     origin: Origin = field(default=Origin(*_MELTING_POINT), repr=False, compare=False)
     distances: Array | None = None
     members_enthalpy_eV: Array | None = None
     _has_limit: bool = field(default=False, repr=False)  # as in `FreeEnergies`
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     mean = property(attrgetter("temperature_K"))
     members = property(attrgetter("members_K"))
@@ -465,7 +471,7 @@ def shifted_melting_point(
     # noise that all members share moves the melting point; the other noise is in their spread
     common = shift.sampling_error**2
     by_enthalpy = moved * enthalpy_error_eV / enthalpy_of_fusion_eV
-    largest, doubts = float(np.abs(members - temperature_K).max()), list[str]()
+    largest, doubts = float(np.abs(members - temperature_K).max()), list[Reason]()
     if largest > SHIFT_DOUBTFUL * temperature_K:
         doubts.append(
             Reason(
@@ -485,7 +491,7 @@ def shifted_melting_point(
         slope_eV_K=slope,
         slope_error_eV_K=math.hypot(enthalpy_error_eV, slope * temperature_error_K) / temperature_K,
         verdict=worst(shift.verdict, verdict_of(doubts)),
-        reasons=full_reasons(shift) + doubts,
+        reason_details=shift.reason_details + doubts,
         noise_K=shift.noise_eV / slope,
         origin=joined_origin([shift.origin], *_MELTING_POINT),
         **_join_distances([shift]),
@@ -590,7 +596,7 @@ def melting_point(
         slope_eV_K=slope,
         slope_error_eV_K=scatter * float(np.sqrt(steepness @ curve.covariance @ steepness)),
         verdict=verdict,
-        reasons=reasons + doubts,
+        reason_details=reasons + doubts,
         noise_K=noise,
         origin=joined_origin([shift.origin for shift in shifts], *_MELTING_POINT),
         members_enthalpy_eV=enthalpies_eV,
@@ -617,8 +623,8 @@ def _doubts(
     members: Array,
     n_without: int,
     has_lines: bool,
-) -> list[str]:
-    doubts, where = list[str](), f"{T.min():g} … {T.max():g} K"
+) -> list[Reason]:
+    doubts, where = list[Reason](), f"{T.min():g} … {T.max():g} K"
     if n_without:
         doubts.append(
             Reason(

@@ -70,10 +70,10 @@ def check_same_committee(first: Origin, second: Origin, sizes: tuple[int, int]) 
     )
 
 
-def other_potentials(first: Origin, second: Origin) -> str:
-    """A doubt if two results without a committee name different potentials; else empty."""
+def other_potentials(first: Origin, second: Origin) -> Reason | None:
+    """A doubt if two results without a committee name different potentials; else None."""
     if first.potentials == second.potentials and _digests(first) == _digests(second):
-        return ""
+        return None
     names = [", ".join(x.potentials or x.models.values()) or "unnamed" for x in (first, second)]
     return Reason(
         Kind.OTHER_POTENTIAL,

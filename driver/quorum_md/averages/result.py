@@ -6,7 +6,7 @@ import hashlib
 import math
 import operator
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -16,10 +16,7 @@ from ..base.checks import nearest
 from ..base.reasons import (
     Kind,
     Reason,
-    Sentences,
     WithReasons,
-    as_reason,
-    full_reasons,
     reasons_for_json,
     verdict_of,
 )
@@ -168,7 +165,7 @@ class Result(WithReasons):
             "sampling_error": self.sampling_error,
             **(of_members if self.committee_size else dict.fromkeys(of_members)),
             "verdict": self.verdict,
-            **reasons_for_json(full_reasons(self)),
+            **reasons_for_json(self.reason_details),
             "origin": self.origin.sources(),
         }
 
@@ -263,9 +260,8 @@ class PlainResult(Result):
     model_error_noise: Any
     members: Array
     verdict: str
-    reasons: list[str]
+    reason_details: list[Reason]
     origin: Origin = field(repr=False)
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 def from_members(
@@ -319,9 +315,7 @@ def _as_combined(result: Result) -> _Combined:
     in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
     key = hashlib.sha256(b"".join(x.tobytes() for x in (mean, error, members))).digest()
     term = _Term(mean + step, mean - step, in_steps, frozenset([key, *origin.runs]))
-    reasons: list[str] = [
-        as_reason(x, result.verdict).about(origin.name) for x in full_reasons(result)
-    ]
+    reasons = [reason.about(origin.name) for reason in result.reason_details]
     errors = error, result.model_error, result.model_error_noise
     return _Combined(mean, *errors, members, result.verdict, reasons, origin, [], {key: term})
 
@@ -449,7 +443,7 @@ def _combined(
     bend = sum(np.abs(term.up + term.down - 2 * mean) / 2 for term in terms.values())
     rounding = 1e-9 * max(np.abs(x.mean).max() for x in operands) + 1e-12 * np.abs(mean)
     is_bent = np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding)
-    doubts: list[str] = [_BENDS] if is_bent else []
+    doubts: list[Reason] = [_BENDS] if is_bent else []
     if not len(members) and (doubt := other_potentials(operands[0].origin, operands[-1].origin)):
         doubts.append(doubt)
     result = from_members(
@@ -458,8 +452,8 @@ def _combined(
         members,
         np.sqrt(noise2),
         verdict=worst(*(x.verdict for x in operands), verdict_of(doubts)),
-        reasons=list(
-            dict.fromkeys([*(reason for x in operands for reason in full_reasons(x)), *doubts])
+        reason_details=list(
+            dict.fromkeys([*(reason for x in operands for reason in x.reason_details), *doubts])
         ),
         origin=origin,
     )

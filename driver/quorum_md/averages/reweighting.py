@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -11,7 +11,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from ..base.arrays import Array
 from ..base.checks import expect
-from ..base.reasons import Detail, Kind, Sentences, full_reasons, kind_of, verdict_of
+from ..base.reasons import Detail, Kind, Reason, separate_details, verdict_of
 from ..errors import QuorumError
 from .centring import judge_average
 from .distance import (
@@ -101,7 +101,7 @@ class Reweighted(Result):
     second_to_first_order: Any
     statistical_inefficiency: Any
     verdict: str
-    reasons: list[str]
+    reason_details: list[Reason]
     notes: list[str]
     n_frames: int
     n_members: int
@@ -112,7 +112,11 @@ class Reweighted(Result):
     origin: Origin = field(default=Origin(), repr=False, compare=False)
     distances: Array | None = None
     own_runs: tuple[int, ...] = ()
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
+    details: tuple[str, ...] = field(default=(), repr=False)  # notes that only --verbose prints
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        separate_details(self)
 
     @property
     def sampling_error(self) -> Any:
@@ -204,7 +208,9 @@ def reweight(
         width = overlaps.thermal_share * np.sqrt(result.variance.mean())
         squares = summary.sampling_error**2 + np.nan_to_num(summary.model_error) ** 2
         doubts = judge_average(run, n_atoms or 0, order, width, np.sqrt(np.mean(squares)))
-        return replace(summary, verdict=verdict_of(doubts), reasons=full_reasons(summary) + doubts)
+        return replace(
+            summary, verdict=verdict_of(doubts), reason_details=summary.reason_details + doubts
+        )
 
     return add_distances(by_method(method, average), run, n_atoms)
 
@@ -224,9 +230,9 @@ def add_distances(
         return replace(result, distances=distances)
     reweighted = np.where(np.isin(range(run.n_members), run.own_runs), 0.0, distances)
     doubts = judge_distances(reweighted, RUN_FAR_MEMBERS, names=names)
-    reasons = [*doubts, *(x for x in full_reasons(result) if kind_of(x) != Kind.FAR_MEMBERS)]
+    reasons = [*doubts, *(x for x in result.reason_details if x.kind != Kind.FAR_MEMBERS)]
     verdict = verdict_of(doubts, result.verdict)
-    return replace(result, distances=distances, verdict=verdict, reasons=reasons)
+    return replace(result, distances=distances, verdict=verdict, reason_details=reasons)
 
 
 def is_exact(result: Reweighted) -> bool:
@@ -263,7 +269,7 @@ def by_method(method: str, average: Callable[[str], Reweighted]) -> Reweighted:
     better, other = both
     if better.method == "direct":
         return replace(
-            better, reasons=list(dict.fromkeys(full_reasons(better) + full_reasons(other)))
+            better, reason_details=list(dict.fromkeys(better.reason_details + other.reason_details))
         )
     return better
 
@@ -375,7 +381,7 @@ def summarise(
         statistical_inefficiency=shaped(np.where(result.variance > 0, of_each, 1.0)),
         independent_frames=n_frames / inefficiency,
         verdict=verdict,
-        reasons=reasons,
+        reason_details=reasons,
         notes=unresolved(model, noise) + notes,
         n_frames=n_frames,
         n_members=len(overlap.samples),

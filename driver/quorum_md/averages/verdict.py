@@ -95,7 +95,7 @@ class Evidence:
         return order.size / self.first if self.first > 0 else 0.0
 
 
-def judge(e: Evidence) -> tuple[str, list[str]]:
+def judge(e: Evidence) -> tuple[str, list[Reason]]:
     """Verdict on an average, and the reasons against it."""
     reweighting = expansion(e) if e.method == "cumulant" else _direct(e)
     length, weights = _run_length(e), _weights(e)
@@ -106,7 +106,7 @@ def judge(e: Evidence) -> tuple[str, list[str]]:
     return _verdict(_disagreement(e) or length or _drift(e), weights, reweighting, gaps)
 
 
-def judge_free_energy(e: Evidence, order: int) -> tuple[str, list[str]]:
+def judge_free_energy(e: Evidence, order: int) -> tuple[str, list[Reason]]:
     """Verdict on free energies of the members, and the reasons against it.
 
     Args:
@@ -127,8 +127,8 @@ def worst(*verdicts: str) -> str:
     return max(verdicts, key=severity)
 
 
-def _verdict(*doubts: Reason | None) -> tuple[str, list[str]]:
-    reasons: list[str] = [doubt for doubt in doubts if doubt is not None]
+def _verdict(*doubts: Reason | None) -> tuple[str, list[Reason]]:
+    reasons: list[Reason] = [doubt for doubt in doubts if doubt is not None]
     return verdict_of(reasons), reasons
 
 

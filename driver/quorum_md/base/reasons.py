@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum, auto
+from functools import wraps
+from inspect import signature
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from ..migrations.pickles import Restorable
@@ -181,153 +183,148 @@ class Problem(str):
         return Problem(self.fact, self.advice, subject)
 
 
-class Reason(Problem):
-    """A sentence against a result. Its `level` is the verdict that it gives by itself."""
+@dataclass(frozen=True, eq=False)
+class Reason(Restorable):
+    """One finding against a result. Two reasons are equal if their sentences are.
+
+    Attributes:
+        kind: what code decides by.
+        fact, advice: the two parts of its sentence.
+        level: the verdict that it gives by itself.
+        shortfall: of a run that is too short; it is larger the more steps the run needs.
+        phase: the phase of a diagram that it is about, if there is one.
+        state: T in K, P in GPa and x of that phase, if it is about one state.
+    """
 
     kind: Kind
-    level: str
-    shortfall: float  # of a run that is too short: larger the more steps it needs
-    phase: str = ""  # of a diagram: the name of the phase that it is about, if there is one
-    state: tuple[float, ...] = ()  # T, P and x of that phase, if it is about one state
+    fact: str
+    advice: str = ""
+    level: str = "doubtful"
+    shortfall: float = 1
+    phase: str = ""
+    state: tuple[float, ...] = ()
 
-    def __new__(
-        cls, kind: Kind, fact: str, advice: str = "", level: str = "doubtful", shortfall: float = 1
-    ) -> Self:
-        self = super().__new__(cls, fact, advice)
-        self.kind, self.level, self.shortfall = kind, level, shortfall
-        return self
+    def __post_init__(self) -> None:
+        # a `Remedy` gets the words of the current command now, not when it is printed
+        object.__setattr__(self, "advice", str(self.advice))
 
-    def __getnewargs__(self) -> tuple[Any, ...]:
-        return self.kind, self.fact, self.advice, self.level
+    def __str__(self) -> str:
+        return f"{self.fact}; {self.advice}" if self.advice else self.fact
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Reason) and str(self) == str(other)
+
+    def __hash__(self) -> int:
+        return hash(str(self))
 
     def about(self, subject: str) -> Reason:
         """The same reason, whose fact begins with the file, phase or result that it is about."""
         return self.but(fact=f"{subject}: {self.fact}") if subject else self
 
-    def but(self, **parts: str) -> Reason:
+    def but(self, **parts: Any) -> Reason:
         """A reason of the same kind with another `fact`, `advice` or `level`."""
-        own = {"fact": self.fact, "advice": self.advice, "level": self.level}
-        other = Reason(self.kind, **own | parts, shortfall=self.shortfall)
-        other.phase = self.phase
-        other.state = self.state
-        return other
+        return replace(self, **parts)
 
     def locate(self, phase: str, state: Iterable[float] = ()) -> Reason:
         """Return the same sentence, with the phase and the state that it is about as data."""
-        other = self.but()
-        other.phase = phase
-        other.state = tuple(map(float, state))
-        return other
+        return replace(self, phase=phase, state=tuple(map(float, state)))
 
 
-Sentences = tuple[str, ...]  # of subclasses of str, such as `Reason` and `Detail`
-_TEXT_FIELDS = ("reasons", "notes", "doubts", "fault", "undefined")
+Sentence = str | Reason  # a remark for the user, which may have a kind
 
 
-class PlainText(Restorable):
-    """Base of a public dataclass whose sentences have the exact type `str`, as h5py and YAML need.
-
-    Its `_TEXT_FIELDS` accept a `Reason`, `Problem` or `Detail`, and keep only the text. Read them
-    with `full_reasons` or `full_sentences` to decide by a kind, or to pass them to another object.
-
-    The dataclass declares ``_sentences: InitVar[Sentences] = field(default=(), kw_only=True)``.
-    `dataclasses.replace` passes such an argument on, whereas `asdict`, `repr` and `==` omit it.
-    """
-
-    def __post_init__(self, _sentences: Sentences = ()) -> None:
-        vars(self)["_sentences"] = _sentences
-        self.make_plain()
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        super().__setstate__(state)
-        self.make_plain()  # pickles of 0.3.0 have the full sentences in the fields
-
-    def derive_fields(self) -> None:
-        self.__post_init__(vars(self).get("_sentences", ()))
-
-    def make_plain(self) -> None:
-        """Move the full sentences out of the fields; needed again after a change in place."""
-        state = vars(self)
-        kept = []
-        for name in filter(state.get, _TEXT_FIELDS):
-            given = state[name]
-            sentences = full_sentences(self, [given] if isinstance(given, str) else given)
-            kept += [x for x in sentences if type(x) is not str]
-            state[name] = str(given) if isinstance(given, str) else type(given)(map(str, given))
-        state["_sentences"] = tuple(kept)
-
-
-class WithReasons(PlainText):
-    """Base of a public dataclass with the field `reasons`."""
+class WithReasons(Restorable):
+    """Base of a dataclass with the field `reason_details`, from which its sentences follow."""
 
     if TYPE_CHECKING:
 
         @property
-        def reasons(self) -> list[str]: ...
+        def reason_details(self) -> list[Reason]: ...
+
+    def __post_init__(self) -> None:
+        level = getattr(self, "verdict", "doubtful")
+        vars(self)["reason_details"] = [as_reason(x, level) for x in self.reason_details]
+
+    @property
+    def reasons(self) -> list[str]:
+        """One plain sentence for each reason."""
+        return [str(reason) for reason in self.reason_details]
 
     @property
     def reason_kinds(self) -> list[str]:
         """The kind of each of the `reasons`, as in JSON."""
         return [reason.kind.value for reason in self.reason_details]
 
-    @property
-    def reason_details(self) -> list[Reason]:
-        """The `reasons`, each with the attributes `kind`, `level`, `fact` and `advice`."""
-        return [as_reason(x, getattr(self, "verdict", "doubtful")) for x in full_reasons(self)]
+
+def take_sentences(result_class: type[T]) -> type[T]:
+    """Let users make a result with the argument `reasons`, a list of sentences of their own."""
+    initialise = result_class.__init__
+
+    @wraps(initialise)
+    def initialise_with_sentences(self: T, *arguments: Any, **keywords: Any) -> None:
+        if "reasons" in keywords:
+            keywords["reason_details"] = keywords.pop("reasons")
+        initialise(self, *arguments, **keywords)
+
+    shown = signature(initialise)
+    parameters = [
+        x.replace(name="reasons", annotation="list[str]") if x.name == "reason_details" else x
+        for x in shown.parameters.values()
+    ]
+    vars(initialise_with_sentences)["__signature__"] = shown.replace(parameters=parameters)
+    result_class.__init__ = initialise_with_sentences  # type: ignore[method-assign,assignment]
+    return result_class
 
 
-def full_sentences(owner: PlainText, texts: Iterable[str]) -> list[str]:
-    """Texts from a field of an object, each as the `Reason`, `Problem` or `Detail` that it was."""
-    known = {sentence: sentence for sentence in getattr(owner, "_sentences", ())}
-    return [x if type(x) is not str else known.get(x, x) for x in texts]
+def separate_details(result: Any) -> None:
+    """Make the `notes` of a result plain `str`, and list each `Detail` among its `details`."""
+    details = [str(note) for note in result.notes if isinstance(note, Detail)]
+    vars(result)["details"] = (*result.details, *details)
+    vars(result)["notes"] = type(result.notes)(map(str, result.notes))
 
 
-def full_reasons(result: WithReasons) -> list[str]:
-    """The reasons of a result with their kinds. A sentence from a user's program stays plain."""
-    return full_sentences(result, result.reasons)
-
-
-def problem_in(source: str | BaseException) -> Problem:
+def problem_in(source: Sentence | BaseException) -> Problem:
     """The parts of a message or of an exception's. A plain message is all fact."""
-    message = source if isinstance(source, str) else next(iter(source.args), "")
+    message = next(iter(source.args), "") if isinstance(source, BaseException) else source
+    if isinstance(message, Reason):
+        return Problem(message.fact, message.advice)
     return message if isinstance(message, Problem) else Problem(str(source))
 
 
-def as_reason(text: str, level: str = "doubtful") -> Reason:
+def as_reason(text: Sentence, level: str = "doubtful") -> Reason:
     """A reason as it is. A plain sentence, which a user's program may give, gets this level."""
-    return text if isinstance(text, Reason) else Reason(Kind.OTHER, text, level=level)
+    return text if isinstance(text, Reason) else Reason(Kind.OTHER, str(text), level=level)
 
 
-def kind_of(reason: str) -> Kind:
-    """The kind of a reason; `Kind.OTHER` for any other text."""
-    return as_reason(reason).kind
+def kind_of(message: object) -> Kind:
+    """The kind of a reason; `Kind.OTHER` for anything else, such as None or a plain message."""
+    return message.kind if isinstance(message, Reason) else Kind.OTHER
 
 
-def without_advice(reasons: Iterable[str]) -> list[str]:
+def without_advice(reasons: Iterable[Reason]) -> list[Reason]:
     """The same reasons for a command that acts by itself."""
-    return [as_reason(reason).but(advice="") for reason in reasons]
+    return [reason.but(advice="") for reason in reasons]
 
 
-def verdict_of(reasons: Iterable[str], at_least: str = "ok") -> str:
+def verdict_of(reasons: Iterable[Reason], at_least: str = "ok") -> str:
     """The most severe level among some reasons and a verdict."""
-    return max([at_least, *(as_reason(x).level for x in reasons)], key=VERDICTS.index)
+    return max([at_least, *(reason.level for reason in reasons)], key=VERDICTS.index)
 
 
-def doubted(result: T, *reasons: str) -> T:
+def doubted(result: T, *reasons: Reason) -> T:
     """A result with further reasons before its own, and with the verdict that they give."""
     own: Any = result
-    further = full_sentences(own, reasons)
-    every = [*dict.fromkeys([*further, *own.reasons])]
-    return replace(own, verdict=verdict_of(further, own.verdict), reasons=every)
+    every = [*dict.fromkeys([*reasons, *own.reason_details])]
+    return replace(own, verdict=verdict_of(reasons, own.verdict), reason_details=every)
 
 
-def overruled(result: T, reason: str) -> T:
+def overruled(result: T, reason: Reason) -> T:
     """A result that is invalid for one reason, beside which its own would mislead."""
     own: Any = result
-    return replace(own, verdict="invalid", reasons=[reason])
+    return replace(own, verdict="invalid", reason_details=[reason])
 
 
-def reasons_for_json(reasons: Iterable[str]) -> dict[str, list[str]]:
+def reasons_for_json(reasons: Iterable[Reason]) -> dict[str, list[str]]:
     """The keys of JSON that hold the reasons of a result."""
-    texts = [*reasons]
-    return {"reasons": [*map(str, texts)], "reason_kinds": [kind_of(text).value for text in texts]}
+    every = [*reasons]
+    return {"reasons": [*map(str, every)], "reason_kinds": [x.kind.value for x in every]}

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from ..errors import QuorumError, warn
-from .reasons import Problem, problem_in
+from .reasons import Problem, Reason, problem_in
 from .spellings import (
     Key,
     keys_of_tables,
@@ -61,7 +61,7 @@ class InputFile(typing.Generic[T]):
         """Resolve a path that the input names."""
         return self.root / name
 
-    def error(self, table: str, text: str) -> QuorumError:
+    def error(self, table: str, text: str | Reason) -> QuorumError:
         """An error about a table of this file, or about the key that is the subject of `text`."""
         return _error(self.path, self.names, table, text)
 
@@ -81,7 +81,7 @@ class InputFile(typing.Generic[T]):
                 warn(str(self.error(table, problem)))
 
 
-def _error(where: str, names: Mapping[Key, Key], table: str, text: str) -> QuorumError:
+def _error(where: str, names: Mapping[Key, Key], table: str, text: str | Reason) -> QuorumError:
     """An error that names its table and key as the file has them."""
     problem = problem_in(text)
     place = name_of(names, table, problem.subject) if table else (problem.subject,)

@@ -7,7 +7,7 @@ _WRAP = textwrap.TextWrapper(98, "  ", "    ", break_on_hyphens=False, break_lon
 
 
 def aligned(
-    rows: Sequence[Sequence[str]], reasons: Sequence[Sequence[str]] = (), n_left: int = 1
+    rows: Sequence[Sequence[str]], reasons: Sequence[Sequence[object]] = (), n_left: int = 1
 ) -> list[str]:
     """The lines of a table. A reason that several rows share is written out once.
 
@@ -24,7 +24,7 @@ def aligned(
         lines.append(
             "   ".join(x.ljust(n) if left else x.rjust(n) for x, n, left in cells).rstrip()
         )
-        new = [reason for reason in own if reason not in printed]
+        new = [reason for reason in map(str, own) if reason not in printed]
         for sentence in [*new, "as above"] if len(new) < len(own) else new:
             lines += _WRAP.wrap(sentence)
         printed.update(new)

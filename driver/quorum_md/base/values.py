@@ -175,7 +175,7 @@ def _as_first(hints: Sequence[Any], value: Any, unit: str) -> Any:
         return value
     # List types are tried last. But where a whole number is allowed, "4,6" is a list and not 4.6.
     listed = isinstance(value, str) and "," in value and int in hints
-    for hint in sorted(hints, key=lambda option: (typing.get_origin(option) in _LISTS) != listed):
+    for hint in sorted(hints, key=lambda option: _is_list_type(option) != listed):
         with suppress(TypeError):
             return _as(hint, value, unit)
     raise TypeError
@@ -213,6 +213,10 @@ def _length(hint: Any) -> int:
     """The number of values in a ``tuple[float, float]``; 0 for lists of any length."""
     arguments = typing.get_args(hint)
     return len(arguments) if typing.get_origin(hint) is tuple and arguments[-1] is not ... else 0
+
+
+def _is_list_type(hint: Any) -> bool:
+    return typing.get_origin(hint) in _LISTS
 
 
 def _is_list(value: Any) -> bool:

@@ -8,7 +8,6 @@ import numpy as np
 
 from ..analysis.transitions import Transition, report_of_transitions, transitions_of
 from ..averages.result import rounded
-from ..base.reasons import Detail, full_sentences
 from ..base.text_table import aligned
 from ..errors import QuorumError
 from ..figures import save
@@ -62,8 +61,8 @@ def run_locate(args: argparse.Namespace, runs: Sequence[Run], reading: Mapping[s
     if args.json and write_report(args.json, report_of_transitions(transitions, args.each)):
         return int(is_missed)
     lines = [line for x in transitions for line in _lines(x, names_state=bool(args.each))]
-    notes = dict.fromkeys(note for x in transitions for note in full_sentences(x, x.notes))
-    lines += wrapped([x for x in notes if args.verbose or not isinstance(x, Detail)])
+    notes = (note for x in transitions for note in x.notes if args.verbose or note not in x.details)
+    lines += wrapped([*dict.fromkeys(notes)])
     print("\n".join(lines).rstrip())
     if args.require is not None:
         print(f"required ± {args.require:g}: {'not reached' if is_missed else 'reached'}")

@@ -20,8 +20,6 @@ from ..base.reasons import (
     Kind,
     Reason,
     as_reason,
-    full_reasons,
-    full_sentences,
     kind_of,
 )
 from ..base.text_table import aligned
@@ -91,7 +89,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
     standing = []  # rows whose only doubts are on the members
     for section in sections:
         for observable, result in section.results:
-            row, kinds = (observable.name, section.name), {*map(kind_of, full_reasons(result))}
+            row, kinds = (observable.name, section.name), {*map(kind_of, result.reason_details)}
             if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
                 standing += [row] if section.frames.reference_name == "mean" else []
             for reason in select_reasons(result):
@@ -112,7 +110,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
 
 def select_reasons(result: Reweighted) -> list[Reason]:
     """Return the reasons that others do not imply; at least one of them explains the verdict."""
-    reasons = [*map(as_reason, full_reasons(result))]
+    reasons = [*map(as_reason, result.reason_details)]
     kinds = {x.kind for x in reasons}
     shown = [x for x in reasons if kinds.isdisjoint(_IMPLIED_BY.get(x.kind, ()))]
     if any(x.level == result.verdict for x in shown):
@@ -239,14 +237,14 @@ def _facts(section: Section, default: bool) -> list[str]:
         lines.append(Detail(text))
     for observable, result in results:
         lines += [Detail(x) if x in observable.details else x for x in observable.note.splitlines()]
-        for note in full_sentences(result, result.notes):
+        for note in result.notes:
             text = f"{observable.name}: {note}"
-            lines.append(Detail(text) if isinstance(note, Detail) else text)
+            lines.append(Detail(text) if note in result.details else text)
     driving = frames.roles.driving
     is_compared = frames.checked or frames.table.has(driving)
     if frames.committee_paths and isinstance(frames.reference, str) and not is_compared:
         lines.append(f"not checked: no column {driving} to compare the members with")
-    lines += [note for note in notes_on(frames) if note not in frames.doubts]
+    lines += [note for note in notes_on(frames) if note not in map(str, frames.doubts)]
     left_out = frames.left_out() if default else []
     if left_out:
         why = "constant, not finite, or not a function of positions and cell alone"

@@ -267,7 +267,7 @@ class LinearCombination:
             members,
             noise.reshape(mean.shape),
             verdict=verdict_of(reasons),
-            reasons=reasons,
+            reason_details=reasons,
             origin=origin,
         )
 

@@ -11,7 +11,7 @@ from ase.formula import Formula
 
 from ..averages.result import PlainResult, from_members
 from ..base.arrays import Array
-from ..base.reasons import Kind, full_reasons, verdict_of
+from ..base.reasons import Kind, verdict_of
 from ..units import KJ_MOL_EV
 from .anchoring import MET_K, get_characteristic_place, is_melting, list_matches
 from .boundaries.linked_members import find_sampled_steps
@@ -162,7 +162,7 @@ def _measure_latent_heat(point: Transition, factor: float, unit: str) -> PlainRe
         members,
         noise,
         verdict=point.verdict,
-        reasons=full_reasons(point),
+        reason_details=point.reason_details,
         origin=replace(point.origin, name="latent heat", unit=unit),
     )
 
@@ -180,7 +180,7 @@ def measure_expansion(point: Transition) -> PlainResult | None:
         np.empty(0),
         np.zeros(()),
         verdict=verdict_of(reasons),
-        reasons=reasons,
+        reason_details=reasons,
         origin=replace(point.origin, name="volume change", unit="%"),
     )
 

@@ -22,7 +22,7 @@ from ..analysis.reports import read_report
 from ..averages.origin import Origin
 from ..averages.result import PlainResult
 from ..base.files import Format
-from ..base.reasons import Reason, full_reasons
+from ..base.reasons import Reason, Sentence
 from ..base.tables import PathLike
 from ..errors import QuorumError
 from ..migrations.stored_reasons import restored
@@ -54,7 +54,7 @@ class Remarks(NamedTuple):
     """What the maker of a diagram says about it."""
 
     notes: tuple[str, ...] = ()
-    shortfalls: tuple[str, ...] = ()
+    shortfalls: tuple[Sentence, ...] = ()
     source: str = ""  # path of the input that the free energies of the model come from
 
 
@@ -135,7 +135,7 @@ def _encode(value: Any) -> Any:
     if type(value) in _TYPE_NAMES:
         content = {name: getattr(value, name) for name in list_fields(value)}
         if isinstance(value, PlainResult):
-            content["reasons"] = full_reasons(value)
+            content["reasons"] = content.pop("reason_details")
         return {"type": _TYPE_NAMES[type(value)], **{k: _encode(x) for k, x in content.items()}}
     if isinstance(value, Reason):
         parts = [value.kind, value.fact, value.advice, value.level]
@@ -167,5 +167,5 @@ def _decode(content: Any) -> Any:
         return {key: _decode(x) for key, x in content["items"].items()}
     values = {key: _decode(x) for key, x in content.items()}
     if type_name == "result":
-        values["reasons"] = [*values["reasons"]]
+        values["reason_details"] = values.pop("reasons")
     return RECORDS[type_name](**values)

@@ -10,7 +10,7 @@ import numpy as np
 
 from ..averages.result import PlainResult, rounded
 from ..base.arrays import Array
-from ..base.reasons import Sentences
+from ..base.reasons import take_sentences
 from ..migrations.pickles import Restorable
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from .combination import LinearCombination
@@ -22,6 +22,7 @@ ORDERING = "ordering"  # the reaction of a continuous transition, whose kind is 
 _EXACT_K = 0.05  # in an anchored diagram, only a target has a smaller error
 
 
+@take_sentences
 @dataclass(frozen=True, eq=False, repr=False)
 class Transition(PlainResult):
     """The temperature at which phases are in equilibrium; on a flat line, the pressure.
@@ -83,8 +84,8 @@ class Transition(PlainResult):
     is_extrapolated: bool = False
     labels: tuple[str, ...] = ()
 
-    def __post_init__(self, _sentences: Sentences = ()) -> None:
-        super().__post_init__(_sentences)
+    def __post_init__(self) -> None:
+        super().__post_init__()
         object.__setattr__(self, "labels", self.labels or self.phases)
 
     @property

@@ -10,7 +10,7 @@ import numpy as np
 from ..averages.origin import Origin
 from ..averages.result import PlainResult, Result, from_members
 from ..base.arrays import Array
-from ..base.reasons import Kind, Reason, full_reasons, verdict_of
+from ..base.reasons import Kind, Reason, verdict_of
 from ..migrations.pickles import Restorable
 from ..units import BOLTZMANN_EV_K, thermal_energy_eV
 from .combination import LinearCombination, judge_cumulants
@@ -54,7 +54,7 @@ class VacancyEnergy(Restorable):
             (mean_eV + shifts_eV).reshape(-1, *shape),
             noise_eV.reshape(shape),
             verdict=verdict_of(reasons),
-            reasons=list(dict.fromkeys(reasons)),
+            reason_details=list(dict.fromkeys(reasons)),
             origin=replace(origin, name=f"G of a vacancy in {self.crystal.name}", unit="eV"),
         )
 
@@ -94,4 +94,4 @@ def convert_to_log10_concentration(formation: Result, kelvins: Array) -> Result:
     """Return log10 of the fraction of empty sites, from G_f at these temperatures."""
     result: Any = formation / (-np.log(10) * BOLTZMANN_EV_K * kelvins)
     origin = replace(formation.origin, name="log10 of the fraction of empty sites", unit="")
-    return replace(result, origin=origin, reasons=full_reasons(formation))
+    return replace(result, origin=origin, reason_details=formation.reason_details)

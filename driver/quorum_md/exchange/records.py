@@ -26,6 +26,7 @@ import numpy.typing as npt
 
 from ..averages.ladders import reduced_energies
 from ..base.files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
+from ..base.reasons import Reason
 from ..base.run_file import from_table
 from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
@@ -283,7 +284,7 @@ def write_exchange_records(
     rows: JournalRows,
     n_atoms: int | None = None,
     biases: StateBiases | None = None,
-    doubts: tuple[str, ...] = (),
+    doubts: tuple[Reason, ...] = (),
     notes: tuple[str, ...] = (),
 ) -> None:
     """Write the rows of a journal to an HDF5 record; raises `QuorumError` if that fails.

@@ -36,11 +36,11 @@ _MOST_SIZE_ERROR = 0.02  # of the Curie temperature; it was measured on lattices
 _LONGEST_START = 0.2  # part of the measurements in which the order may still relax
 
 
-def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, list[str]]:
+def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, list[Reason]]:
     """Verdict and reasons, from the order of the large lattice at the transition."""
     order2 = large.order2[:, np.abs(large.temperatures_K - curie_K).argmin()]
     n_independent = float(order2.var() / variance_of_mean(order2))
-    reasons: list[str] = []
+    reasons: list[Reason] = []
     if n_independent < INDEPENDENT_DOUBTFUL:
         reasons.append(
             Reason(
@@ -71,7 +71,7 @@ def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, lis
     return verdict_of(reasons), reasons
 
 
-def judge_order(couplings: Couplings) -> list[str]:
+def judge_order(couplings: Couplings) -> list[Reason]:
     """A reason if the best collinear order contradicts the moments of the files."""
     if not has_moments(couplings) or len(couplings.atoms) > MAGNON_SPINS:  # the search is dense
         return []
@@ -161,7 +161,7 @@ def curie_temperature(
     size_error = _SIZE_ERROR[runs.d] * abs(second - first)
     _, reasons = judge(runs.large, float(curie.value), size_error)
     reasons += judge_order(couplings)
-    judged: dict[str, Any] = {"verdict": verdict_of(reasons), "reasons": reasons}
+    judged: dict[str, Any] = {"verdict": verdict_of(reasons), "reason_details": reasons}
     error_K, origin = np.hypot(curie.sampling_error, size_error), Origin("Curie temperature", "K")
     return Magnet(
         replace(curie, sampling_error=error_K, origin=origin, **judged),

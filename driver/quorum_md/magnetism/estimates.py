@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import InitVar, dataclass, field
+from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
@@ -13,7 +13,7 @@ from ..averages.expansion import spread
 from ..averages.origin import Origin
 from ..averages.result import Result
 from ..base.arrays import Array
-from ..base.reasons import Sentences
+from ..base.reasons import Reason, take_sentences
 from ..errors import progress
 from ..units import BOLTZMANN_EV_K
 from .spins import Sampled
@@ -21,6 +21,7 @@ from .spins import Sampled
 _BLOCKS = 16  # number of jackknife blocks
 
 
+@take_sentences
 @dataclass(frozen=True)
 class Estimate(Result):
     """A result with both errors; "…" is its shape.
@@ -39,9 +40,8 @@ class Estimate(Result):
     members: Array
     model_error_noise: Array | float = 0.0
     verdict: str = "ok"
-    reasons: list[str] = field(default_factory=list)
+    reason_details: list[Reason] = field(default_factory=list)
     origin: Origin = field(default=Origin(), repr=False, compare=False)
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def mean(self) -> Array:

@@ -14,7 +14,7 @@ from ..averages.result import Result, from_members
 from ..base import checks
 from ..base.arrays import Array
 from ..base.checks import at_most, expect
-from ..base.reasons import full_reasons, verdict_of
+from ..base.reasons import Reason, verdict_of
 from ..errors import QuorumError, progress
 from ..migrations.pickles import Restorable
 from ..structures.symmetry import is_disordered, symmetry_of
@@ -237,7 +237,7 @@ def magnons(
         per_volume,
         coefficient(f"{name} along the axes", unit, 1e3, 0, slice(1, None)),
         long.axes,
-        _result(f"undamped {name}", unit, 1e3 * long.plain, 0.0, full_reasons(slope)),
+        _result(f"undamped {name}", unit, 1e3 * long.plain, 0.0, slope.reason_details),
         long.range_A,
         long.is_damped,
         is_random,
@@ -267,7 +267,7 @@ def _line(small: Couplings, path: str | Array | None) -> ZonePath:
 
 def _dispersions(
     cell: Couplings, signs: Array, g_factor: float, waves_per_A: Array
-) -> tuple[Array, Array, list[str]]:
+) -> tuple[Array, Array, list[Reason]]:
     """Spins of the mean; energies (K + 1, 1 + Q, N) at 0 and the wave vectors; reasons."""
     waves_per_A, everyone = np.vstack([np.zeros(3), waves_per_A]), range(cell.n_members)
     mean = average_members(cell, everyone)
@@ -295,9 +295,9 @@ def _dispersions(
 
 
 def _result(
-    name: str, unit: str, values: Array, error: Array | float, reasons: list[str]
+    name: str, unit: str, values: Array, error: Array | float, reasons: list[Reason]
 ) -> Result:
     """A result from the values (K + 1, …) of the members and their mean."""
     errors = (error + np.zeros_like(values[-1]))[()]
-    judged = {"verdict": verdict_of(reasons), "reasons": list(reasons)}
+    judged = {"verdict": verdict_of(reasons), "reason_details": list(reasons)}
     return from_members(values[-1], errors, values[:-1], 0.0, origin=Origin(name, unit), **judged)

@@ -13,7 +13,7 @@ _RELAX = "let Spirit find the order (--spirit)"
 
 def of_mean(
     unstable_per_A: Array | None, is_at_rest: bool, spiral_gain_eV: float, tolerance_eV: float
-) -> list[str]:
+) -> list[Reason]:
     """Reasons if the order is no minimum of the mean's energy, or only a local one."""
     if not is_at_rest:
         fact = "the spins come to no rest near a collinear order"
@@ -33,7 +33,7 @@ def of_mean(
     return []
 
 
-def of_members(unstable: list[int], n_members: int) -> list[str]:
+def of_members(unstable: list[int], n_members: int) -> list[Reason]:
     """A reason if the order of the mean is unstable for some members."""
     if not unstable:
         return []
@@ -46,7 +46,7 @@ def of_members(unstable: list[int], n_members: int) -> list[str]:
     ]
 
 
-def of_moments(moments_muB: Array, signs: Array) -> list[str]:
+def of_moments(moments_muB: Array, signs: Array) -> list[Reason]:
     """A reason if the order `signs` (N,) is not that of the moments (N,), nor its reverse."""
     if abs(signs @ np.sign(moments_muB)) == len(signs):
         return []
@@ -55,9 +55,9 @@ def of_moments(moments_muB: Array, signs: Array) -> list[str]:
     return [Reason(Kind.AMBIGUOUS_ORDER, fact, advice)]
 
 
-def of_order(signs: Array, spins: Array, n_free: int) -> list[str]:
+def of_order(signs: Array, spins: Array, n_free: int) -> list[Reason]:
     """Reasons if the order `signs` (N,), relaxed to `spins` (N, 3), may not be the one meant."""
-    reasons: list[str] = []
+    reasons: list[Reason] = []
     if n_free > 1:
         fact = f"the exchange leaves {n_free} groups of spins free to turn against each other"
         advice = "give couplings of longer range, or a cell with one group"
@@ -75,9 +75,9 @@ def of_order(signs: Array, spins: Array, n_free: int) -> list[str]:
 
 def of_sum(
     value: Array, range_error: Array, range_A: float, is_short: bool, scatter: float
-) -> list[str]:
+) -> list[Reason]:
     """Reasons against a coefficient (…) with an error of the range, and a relative `scatter`."""
-    reasons: list[str] = []
+    reasons: list[Reason] = []
     change = float(np.max(range_error / np.maximum(np.abs(value), 1e-12)))
     advice = "give couplings of longer range, or --complete if there are no others"
     if change > _MOST_ERROR:
@@ -102,7 +102,7 @@ def of_sum(
     return reasons
 
 
-def of_sign(rho: Array) -> list[str]:
+def of_sign(rho: Array) -> list[Reason]:
     """A reason if the order is stable, but its stiffness (…) is not positive."""
     if rho.min() > 0:
         return []

@@ -61,6 +61,7 @@ def with_details(record: Any) -> dict[str, Any]:
     """A dataclass as a table for JSON, with all parts of the `reasons` at any depth."""
     content = {x.name: _stored(getattr(record, x.name)) for x in fields(record)}
     if isinstance(record, WithReasons):
+        content["reasons"] = record.reasons
         content[_DETAILS] = [
             [x.kind.value, x.fact, x.advice, x.level] for x in record.reason_details
         ]
@@ -69,6 +70,8 @@ def with_details(record: Any) -> dict[str, Any]:
 
 def _stored(value: Any) -> Any:
     """The value of a field, with each dataclass in it as `with_details` gives it."""
+    if isinstance(value, Reason):
+        return str(value)
     if is_dataclass(value):
         return with_details(value)
     if isinstance(value, Mapping):
@@ -77,15 +80,15 @@ def _stored(value: Any) -> Any:
 
 
 def with_reasons(table: Mapping[str, Any]) -> dict[str, Any]:
-    """A result from JSON whose `reasons` have their kinds again.
+    """The fields of a result from JSON, with `reason_details` in place of its `reasons`.
 
     The table is that of `with_details`, of a report, or of a release without kinds.
     """
     content = dict(table)
-    texts, level = content.get("reasons", []), content.get("verdict", "doubtful")
+    texts, level = content.pop("reasons", []), content.get("verdict", "doubtful")
     kinds = dict(zip(texts, content.pop("reason_kinds", ()), strict=False))
     if details := content.pop(_DETAILS, ()):
         reasons = [restored(x, own, kind).but(advice=advice) for kind, x, advice, own in details]
     else:
         reasons = [restored(text, level, kinds.get(text, "")) for text in texts]
-    return content | {"reasons": reasons}
+    return content | {_DETAILS: reasons}

@@ -28,7 +28,7 @@ import numpy as np
 from ..base.arrays import Array
 from ..base.checks import nearest
 from ..base.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
-from ..base.reasons import Problem, full_sentences
+from ..base.reasons import Problem
 from ..base.tables import PathLike, in_order, match_steps
 from ..base.values import convert, meant, path, unit_of
 from ..errors import QuorumError
@@ -313,7 +313,7 @@ def compute_many(
         rows = match_steps(*named, least=1)
         values = np.mean([bead.values[at] for bead, at in zip(series, rows, strict=True)], axis=0)
         notes = (
-            *dict.fromkeys(x for bead in series for x in full_sentences(bead, bead.notes)),
+            *dict.fromkeys(x for bead in series for x in bead.notes),
             f"mean over {len(beads)} beads",
         )
         means.append(replace(series[0], steps=series[0].steps[rows[0]], values=values, notes=notes))

@@ -19,7 +19,7 @@ import numpy as np
 from ..averages.timeseries import variance_of_sum
 from ..base.arrays import Array, Integers
 from ..base.checks import at_least, expect
-from ..base.reasons import Kind, Reason
+from ..base.reasons import Kind, Reason, Sentence
 from ..base.remedies import Remedy
 from ..base.tables import in_order
 from ..base.values import meant
@@ -429,7 +429,7 @@ class _Segments:
         powers[..., 0] /= 2
         return np.asarray(powers / np.sinc(np.fft.rfftfreq(self.length)) ** 2)
 
-    def notes(self, powers: Array) -> tuple[str, ...]:
+    def notes(self, powers: Array) -> tuple[Sentence, ...]:
         """Notes on a spectrum, with a caution if frames are too far apart for the vibrations."""
         total = powers.reshape(-1, len(self.frequencies)).mean(axis=0)
         highest = self.frequencies[-1]

@@ -1,7 +1,7 @@
 """Series of observables, and pairs of atoms within a cutoff."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import InitVar, dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -9,7 +9,7 @@ from numpy.typing import ArrayLike, NDArray
 
 from ..base.arrays import Array, Integers
 from ..base.checks import expect
-from ..base.reasons import PlainText, Problem, Sentences, full_sentences, problem_in
+from ..base.reasons import Problem, Sentence, problem_in
 from ..base.tables import match_steps
 from ..errors import QuorumError
 from ..migrations.pickles import Restorable
@@ -43,14 +43,14 @@ class PerFrame:
     evaluate: Callable[[Frames], Array]  # F frames -> (F, …)
     unit: str
     axes: tuple[Axis, ...] = ()
-    notes: tuple[str, ...] = ()
+    notes: tuple[Sentence, ...] = ()
     committee: str | None = None
     finish: Callable[["Series"], "Series"] | None = None  # applied to the whole series
     undefined: str = ""
 
 
 @dataclass(frozen=True)
-class Series(PlainText):
+class Series(Restorable):
     """An observable along a trajectory."""
 
     name: str  # as requested
@@ -59,12 +59,11 @@ class Series(PlainText):
     unit: str  # "1" for a pure number
     axes: tuple[Axis, ...] = ()  # one per dimension after the first
     # conventions, assumptions, frames that were left out; a `Reason` enters the verdict
-    notes: tuple[str, ...] = ()
+    notes: tuple[Sentence, ...] = ()
     committee: str | None = None  # as in `tables.Column`; members are the second axis
     span: int = 0  # number of steps after its own over which a value follows the atoms
     mass_Da: float | None = None  # mean mass of the atoms, if the values are of their displacements
     undefined: str = ""  # the reason for values that are NaN, if there may be any
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     def match(self, steps: ArrayLike) -> tuple[NDArray[np.intp], Array]:
         """Find the frames that this series shares with a run, given the run's steps (N,).
@@ -90,7 +89,7 @@ class Series(PlainText):
         """Raise `QuorumError` unless all of these rows have a value; with `anywhere`, one."""
         if not self.undefined:
             return
-        problem = problem_in(*full_sentences(self, [self.undefined]))
+        problem = problem_in(self.undefined)
         missing = rows[np.isnan(self.values[rows].reshape(len(rows), -1)).any(axis=1)]
         if len(missing) == len(rows):
             raise QuorumError(problem.about(self.name))

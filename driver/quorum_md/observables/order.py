@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from ..base.arrays import Array, Integers
 from ..base.checks import expect
-from ..base.reasons import Kind, Reason
+from ..base.reasons import Kind, Reason, Sentence
 from ..base.values import FilePath, either
 from ..errors import QuorumError, warn
 from ..neighbours import perpendicular_widths
@@ -131,7 +131,7 @@ def short_range_order(
     (number,) = (x.sum(axis=(0, 1))[columns] for x in pair_counts(ideal, edges))
     per_atom_A3 = float(ideal.volumes_A3[0]) / first.n_atoms
     where = "beside vacuum" if is_open else f"at {per_atom_A3:.3f} Å³ per atom"
-    notes = [
+    notes: list[Sentence] = [
         f"shell {k}: {low:.3f} to {high:.3f} Å {where}, {count / first.n_atoms:.2f} neighbours"
         for k, ((low, high), count) in enumerate(zip(windows, number, strict=True), 1)
     ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -19,11 +19,7 @@ from ..base.arrays import Array
 from ..base.reasons import (
     Kind,
     Reason,
-    Sentences,
     WithReasons,
-    as_reason,
-    full_reasons,
-    kind_of,
     verdict_of,
 )
 from ..errors import QuorumError
@@ -88,20 +84,19 @@ class Point(WithReasons):
     # mean, with the sign of its share. Different points share bulk runs
     shift_noise_eV: dict[str, Array] = field(default_factory=dict)
     seeds: Scatter = Scatter()
-    reasons: list[str] = field(default_factory=list)  # reasons for doubt
+    reason_details: list[Reason] = field(default_factory=list)  # reasons for doubt
     _enthalpy_shifts: Shifts | None = None  # δh of the members on melting; known if `shift` is
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def verdict(self) -> str:
         return verdict_of(self.all_reasons)
 
     @property
-    def all_reasons(self) -> list[str]:
+    def all_reasons(self) -> list[Reason]:
         """The reasons, and the refusals if these leave no value."""
         refused = self.refused if self.delta_mu_eV is None else []
         return [
-            *full_reasons(self),
+            *self.reason_details,
             *(Reason(Kind.REFUSED_RUN, x, level="invalid") for x in refused),
         ]
 
@@ -160,11 +155,11 @@ def point(
         tangent = [x**2 + 2 * x * (x_s - x), x_s, 1.0]
         shares = parabola([first_fraction(melt.job) for melt in melts], tangent)
         parts = [] if shares is None else list(zip(melts, map(float, shares), strict=True))
-        result.reasons = [
+        result.reason_details = [
             Reason(Kind.REFUSED_RUN, f"{T:g} K: a melt is left out: {text}") for text in left_out
         ]
     sampled: list[Bulk | PinnedRun] = [solid, liquid, *(melt for melt, _ in parts), *good]
-    result.reasons += dict.fromkeys(reason for x in sampled for reason in x.run.left_data())
+    result.reason_details += dict.fromkeys(reason for x in sampled for reason in x.run.left_data())
     shifts: list[tuple[FreeEnergies, float]] = []
     phases = [(solid, 1.0), *((phase, -share) for phase, share in parts)] if parts else []
     if parts:
@@ -179,10 +174,9 @@ def point(
             result._enthalpy_shifts = add_shifts(enthalpies)
     if good:
         _add_delta_mu(result, good)
-    result.reasons += _judge_walls(good or [run.mean for run in result.runs if run.mean])
+    result.reason_details += _judge_walls(good or [run.mean for run in result.runs if run.mean])
     if good and first.needs_centring:
         _centre_delta_mu(result, phases)
-    result.make_plain()
     return result
 
 
@@ -221,8 +215,10 @@ def _compute_shifts(run: Job) -> FreeEnergies:
     driving = run["potential_eV"] if run.needs_centring else "mean"
     whole = free_energies(run.members_eV, kT_eV=run.kT_eV, reference=driving, n_atoms=run.n_atoms)
     mu = whole.per(run.n_atoms)
-    reasons = [_advise_on_bulk(as_reason(x), run) for x in full_reasons(mu)]
-    return replace(mu, members_eV=mu.members_eV - mu.mean_eV, mean_eV=0.0, reasons=[*reasons])
+    reasons = [_advise_on_bulk(x, run) for x in mu.reason_details]
+    return replace(
+        mu, members_eV=mu.members_eV - mu.mean_eV, mean_eV=0.0, reason_details=[*reasons]
+    )
 
 
 def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
@@ -245,13 +241,13 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
     if not phases:
         fact = f"{result.temperature_K:g} K: Δμ is that of the driving potential, not the committee"
         advice = "give melts of three compositions, or leave out driven_by"
-        result.reasons.append(Reason(Kind.HIGHER_ORDERS, fact, advice))
+        result.reason_details.append(Reason(Kind.HIGHER_ORDERS, fact, advice))
     variance_eV2 = result.error_eV**2
     for phase, share in phases:
         centring = measure_centring(phase.run.gaps_eV, phase.run.kT_eV, phase.job.n_atoms)
         result.delta_mu_eV += share * centring.value_eV
         variance_eV2 += share**2 * (centring.variance_eV2 + centring.omitted_eV**2)
-        result.reasons += centring.judge(phase.job.name)
+        result.reason_details += centring.judge(phase.job.name)
     result.error_eV = variance_eV2**0.5
 
 
@@ -266,7 +262,7 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
     result.seeds = Scatter(float((((mus - mu)[known] / sigmas[known]) ** 2).sum()), len(good) - 1)
     independent = sum(run.q.independent for run in good)
     if independent < INDEPENDENT_DOUBTFUL:
-        result.reasons.append(
+        result.reason_details.append(
             Reason(
                 Kind.SHORT_RUN,
                 f"{result.temperature_K:g} K: only {independent:.1f} independent values of Q in "
@@ -314,7 +310,7 @@ def widened(point: Point, common: Scatter) -> Point:
         "run longer",
     )
     error = point.error_eV * seeds.factor
-    return replace(point, error_eV=error, reasons=[*point.reasons, reason])
+    return replace(point, error_eV=error, reason_details=[*point.reason_details, reason])
 
 
 def compare(control: Point, usual: Point | None) -> float | None:
@@ -401,7 +397,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         enthalpy_shifts=of_members if len(of_members) == len(used) else (),
     )  # fmt: skip
     doubts = [
-        *dict.fromkeys([*_list_model_doubts(points), *(x for p in used for x in full_reasons(p))])
+        *dict.fromkeys([*_list_model_doubts(points), *(x for p in used for x in p.reason_details)])
     ]
     if shifts and by_covariance:
         doubts += [
@@ -411,13 +407,15 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
                 level="ok",
             )
         ]
-    return replace(fit, verdict=verdict_of(doubts, fit.verdict), reasons=[*fit.reasons, *doubts])
+    return replace(
+        fit, verdict=verdict_of(doubts, fit.verdict), reason_details=[*fit.reason_details, *doubts]
+    )
 
 
-def _list_model_doubts(points: Iterable[Point]) -> list[str]:
+def _list_model_doubts(points: Iterable[Point]) -> list[Reason]:
     """The reasons of points whose runs left the data of the model, or were not centred well."""
     kinds = Kind.OUTSIDE_DATA, Kind.BRIEFLY_OUTSIDE_DATA, Kind.HIGHER_ORDERS
-    return [*dict.fromkeys(x for p in points for x in full_reasons(p) if kind_of(x) in kinds)]
+    return [*dict.fromkeys(x for p in points for x in p.reason_details if x.kind in kinds)]
 
 
 def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
@@ -483,8 +481,7 @@ class Liquidus(WithReasons):
     members_K: Array  # (K, n)
     chi2: float  # of the fit
     freedom: int
-    reasons: list[str]  # reasons for doubt
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
+    reason_details: list[Reason]  # reasons for doubt
 
 
 def ideal(x: Array, x_s: float) -> Array:

@@ -17,7 +17,7 @@ from ..averages.members import read_calibration
 from ..averages.result import rounded
 from ..base.checks import expect
 from ..base.model_notes import notes_on_tuning
-from ..base.reasons import as_reason, doubted, full_reasons, reasons_for_json
+from ..base.reasons import doubted, reasons_for_json
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, GREY, legend, new_panels, save, style
 from ..figures.draw import draw_across, draw_errors
@@ -282,8 +282,8 @@ def melting_lines(report: Report, branch: Branch) -> list[str]:
     if fit.verdict != "ok" or fit.reasons:
         text.append(f"  {fit.verdict}:")
     # longer or further runs do not help against an invalid one, so that its reason comes first
-    reasons = sorted(full_reasons(fit), key=lambda x: as_reason(x).level != "invalid")
-    return text + [line for reason in collapsed(reasons) for line in _wrapped(reason)]
+    reasons = sorted(fit.reason_details, key=lambda x: x.level != "invalid")
+    return text + [line for reason in collapsed([*map(str, reasons)]) for line in _wrapped(reason)]
 
 
 def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
@@ -347,14 +347,19 @@ def numbers(report: Report) -> dict[str, Any]:
         "melting": _melting_point(report, report.melting),
         "alloy": report._alloy and report._alloy.numbers(),
         "branches": [_branch(report, branch) for branch in report.branches],
-        "liquidus": report.liquidus
-        and asdict(report.liquidus) | reasons_for_json(full_reasons(report.liquidus)),
+        "liquidus": report.liquidus and _liquidus(report.liquidus),
         "controls": [{"z": z, "point": _point(p)} for p, z in report.controls],
     }
 
 
 def _named(source: Any, names: str) -> dict[str, Any]:
     return {name: getattr(source, name) for name in names.split()}
+
+
+def _liquidus(fit: Liquidus) -> dict[str, Any]:
+    content = asdict(fit) | reasons_for_json(fit.reason_details)
+    del content["reason_details"]
+    return content
 
 
 def _melting_point(report: Report, fit: MeltingPoint | None) -> dict[str, Any] | None:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from ..base.plumed_words import Action
-from ..base.reasons import Kind, Reason, as_reason, full_sentences
+from ..base.reasons import Kind, Reason
 from .bias import Bias, Source
 from .plumed import (
     CONVERGING,
@@ -81,8 +81,8 @@ def judge_changes(
                 f"{action.name} in {facts.file} changes with time, but is taken for a static bias"
             )
             doubts.append(Reason(Kind.CHANGING_BIAS, fact, _advise(action)))
-    earlier = full_sentences(run, run.doubts)
-    others = [doubt for doubt in earlier if as_reason(doubt).kind != Kind.CHANGING_BIAS]
+    earlier = run.doubts
+    others = [doubt for doubt in earlier if doubt.kind != Kind.CHANGING_BIAS]
     return replace(run, doubts=(*dict.fromkeys(doubts), *others))
 
 

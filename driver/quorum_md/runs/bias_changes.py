@@ -29,15 +29,15 @@ _FAST = 8.0  # rate at which c(t) changes during the start, relative to the seco
 _WINDOW = 8  # frames over which a moving restraint counts as fixed
 
 
-def doubt_of_change(run: Run, stated: StatedBias | None) -> str:
-    """A sentence if the energy of a bias shows a change for which its weights do not allow.
+def doubt_of_change(run: Run, stated: StatedBias | None) -> Reason | None:
+    """A reason if the energy of a bias shows a change for which its weights do not allow.
 
     `run` has all its biases yet. `stated` is the one to take off, if any.
     """
-    return next(_doubts(run, stated), "")
+    return next(_doubts(run, stated), None)
 
 
-def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
+def _doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
     normalised = stated.normalised if stated else ()
     if list_changing(run, run.biases) and not (normalised or (stated and stated.is_opes)):
         return  # `judge_changes` names the action
@@ -63,7 +63,7 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
             )
 
 
-def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[str]:
+def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[Reason]:
     """A static bias has the same mean in all parts of a run."""
     if len(bias_eV) < _FEWEST:
         return
@@ -80,7 +80,7 @@ def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[str]:
         )
 
 
-def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[str]:
+def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[Reason]:
     """Weights that allow for the growth of a bias have the same mean in all parts of a run."""
     if len(stated.weighting_eV) < _FEWEST:
         return

@@ -12,7 +12,7 @@ import numpy as np
 
 from ..averages.reweighting import Reweighted
 from ..base.electric import CHARGES
-from ..base.reasons import Kind, Reason, full_reasons, kind_of
+from ..base.reasons import Kind, Reason
 from .departures import outside_data
 from .dielectric import CONSTANT, TENSOR
 
@@ -160,7 +160,7 @@ _LARGEST_OF_LIQUIDS = 200.0  # dielectric constant; N-methylformamide has 180
 
 def conduction(name: str, result: Reweighted, traits: frozenset[Trait]) -> Reason | None:
     """The reason against the dielectric constant of a fluid whose dipole drifts as that of ions."""
-    drifts = any(kind_of(reason) == Kind.SHORT_RUN for reason in full_reasons(result))
+    drifts = any(reason.kind == Kind.SHORT_RUN for reason in result.reason_details)
     if not (drifts and name.partition(":")[0] in (CONSTANT, TENSOR)):
         return None
     if Trait.IONS not in traits and np.max(result.mean) < _LARGEST_OF_LIQUIDS:

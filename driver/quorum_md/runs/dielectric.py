@@ -230,12 +230,12 @@ class Dielectric:
         volume_A3 = np.average(self._volumes_A3, weights=weights, keepdims=True)
         return self._epsilon(products, electronic_A3, volume_A3)
 
-    def _jump(self) -> str:
-        """A doubt if the dipole changes at once by a good part of its quantum; else ""."""
+    def _jump(self) -> Reason | None:
+        """A doubt if the dipole changes at once by a good part of its quantum; else None."""
         changes = np.linalg.norm(np.diff(self._dipoles.paired.mean(axis=1), axis=0), axis=1)
         quantum_A = np.cbrt(self._volumes_A3.mean())
         if changes.max() <= max(_USUAL_CHANGES * np.median(changes), _OF_QUANTUM * quantum_A):
-            return ""
+            return None
         return Reason(
             Kind.DIPOLE_JUMP,
             f"the dipole jumps by {changes.max():.3g} e Å at step "
@@ -244,8 +244,8 @@ class Dielectric:
             "there, average each state by itself",
         )
 
-    def _turning(self) -> str:
-        """A doubt if the dipole keeps its size and changes its direction; else "".
+    def _turning(self) -> Reason | None:
+        """A doubt if the dipole keeps its size and changes its direction; else None.
 
         The dipole of a box whose parts are independent is Gaussian. That of an ordered box has the
         variance (P V)², with the spontaneous polarisation P.
@@ -258,7 +258,7 @@ class Dielectric:
         gaussian = 4 * ((dipoles @ covariance) * dipoles).sum(axis=1) - 2 * (covariance**2).sum()
         excess = self._of_driving(squares**2 - _OF_GAUSSIAN * gaussian)
         if not excess.mean < -_CLEARLY * excess.sampling_error:
-            return ""
+            return None
         return Reason(
             Kind.TURNING_DIPOLE,
             "the dipole of the whole box turns between directions, as in a ferroelectric, so "

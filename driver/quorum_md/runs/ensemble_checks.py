@@ -12,7 +12,7 @@ import numpy as np
 from ..averages import ensemble
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.timeseries import variance_of_mean
-from ..base.reasons import Kind, Reason, full_sentences, kind_of
+from ..base.reasons import Kind, Reason, kind_of
 from ..base.tables import Column, fluctuates
 from ..errors import warn
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
@@ -39,7 +39,7 @@ def check_ensemble(run: Run) -> Run:
     """Return a run with the reasons against the ensemble that it states."""
     if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run.traits:
         run = _check_baths(run)
-    doubts = (*full_sentences(run, run.doubts), *_check_settings(run))
+    doubts = (*run.doubts, *_check_settings(run))
     known = {*map(kind_of, doubts)}  # the rehearsal has its own words
     doubts += tuple(
         x for x in (_compare_cells(run), _compare_stresses(run)) if x and x.kind not in known
@@ -133,8 +133,8 @@ def _compare_stresses(run: Run) -> Reason | None:
 
 def _check_baths(run: Run) -> Run:
     """Compare the fluctuations and the kinetic temperature with the stated ensemble."""
-    doubts = full_sentences(run, run.doubts)
-    if all(kind_of(x) != Kind.WRONG_ENSEMBLE for x in doubts):  # such a doubt names the cause
+    doubts: list[Reason | None] = [*run.doubts]
+    if all(x.kind != Kind.WRONG_ENSEMBLE for x in run.doubts):  # such a doubt names the cause
         doubts.append(barostat_doubt(*work_ratio(run)))
     heat = heat_ratio(run)
     doubts.append(thermostat_doubt(*heat))
@@ -170,10 +170,10 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
     )
     reason = Reason(Kind.WRONG_ENSEMBLE, fact, "give that of the run")
     if deviation <= (_DOUBTED_IF_STATED if run.sampling.states_temperature else _DOUBTED_IF_GIVEN):
-        return run.with_note(reason)
+        return run.with_note(str(reason))
     warn(reason)
     # the wrong temperature explains the other doubts on the ensemble
-    others = [x for x in full_sentences(run, run.doubts) if kind_of(x) != Kind.WRONG_ENSEMBLE]
+    others = [x for x in run.doubts if x.kind != Kind.WRONG_ENSEMBLE]
     return replace(run, doubts=(reason, *others))
 
 

@@ -14,7 +14,7 @@ from ..averages.ensemble import reference_energies
 from ..base import tables
 from ..base.arrays import Array
 from ..base.elements import mass_Da, spelled
-from ..base.reasons import Detail, Kind, Reason, full_sentences
+from ..base.reasons import Detail, Kind, Reason
 from ..base.tables import Column, NumberRows, PathLike, Table, fluctuates
 from ..errors import QuorumError
 from ..structures.beside import facts_beside
@@ -85,7 +85,7 @@ class FrameAtoms:
     def describe(self, run: Run, kept: Any) -> Run:
         """Return a run with what the atoms show; `kept` are the places of its frames (n,)."""
         if not run.table.has(_KINETIC) and not run.table.has(run.roles.temperature):
-            run = replace(run, notes=(_UNCHECKED, *full_sentences(run, run.notes)))
+            run = replace(run, notes=(_UNCHECKED, *run.notes))
         n_atoms = {name: self._join(x)[kept] for name, x in self._n_atoms.items()}
         swaps = {
             spelled(name.decode("latin1")): np.cumsum(n_changed) / n_atoms[name].mean()

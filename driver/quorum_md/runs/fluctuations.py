@@ -15,7 +15,7 @@ from ..averages.reweighting import Reweighted
 from ..averages.verdict import worst
 from ..base.arrays import Array
 from ..base.checks import nearest
-from ..base.reasons import Kind, Problem, Reason, doubted, full_reasons, overruled
+from ..base.reasons import Kind, Problem, Reason, doubted, overruled
 from ..base.tables import Table, check_finite, fluctuates
 from ..base.values import meant
 from ..errors import QuorumError
@@ -280,7 +280,7 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
     `noise` (K, m) is the sampling error of these differences.
     """
     change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
-    verdict, reasons = of_box.verdict, full_reasons(of_box)
+    verdict, reasons = of_box.verdict, of_box.reason_details
     if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
         verdict = worst(verdict, "doubtful")
         reasons = [
@@ -301,7 +301,7 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
         members=of_box.members + change,
         members_statistical_error=np.hypot(error, noise),
         verdict=verdict,
-        reasons=reasons,
+        reason_details=reasons,
     )
 
 

@@ -15,7 +15,7 @@ from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
 from ..base.arrays import Array
 from ..base.files import with_digests
-from ..base.reasons import Kind, Reason, full_sentences
+from ..base.reasons import Kind, Reason
 from ..base.tables import check_finite
 from ..errors import QuorumError
 from ..units import BAR_GPA, EV_A3_BAR, thermal_energy_eV
@@ -151,7 +151,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     def enthalpy(pressure_bar: float) -> Array:
         return driving + pressure_bar / EV_A3_BAR * volume
 
-    doubts = [doubt for run in runs for doubt in full_sentences(run, run.doubts)]
+    doubts = [doubt for run in runs for doubt in run.doubts]
     starts = np.cumsum(lengths)[:-1]
     if len(states) > 1 and not biases and all(bias.in_energies for bias in first.biases):
         doubts += _check_links(runs)
@@ -207,7 +207,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     )
 
 
-def _check_links(runs: Sequence[Run]) -> Iterator[str]:
+def _check_links(runs: Sequence[Run]) -> Iterator[Reason]:
     """Find reasons against overlapping runs that differ by more, or less, than their states do."""
     graph = OverlapGraph(runs)
     for a, b in graph.links:
@@ -223,7 +223,8 @@ def _check_links(runs: Sequence[Run]) -> Iterator[str]:
                 f"{growth:.2g} times as much as their fluctuations predict, expected 1",
                 "check the barostat, and discard more of the start, or pool each phase alone",
             )
-        yield doubt
+        if doubt:
+            yield doubt
 
 
 def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation | None:

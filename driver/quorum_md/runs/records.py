@@ -26,7 +26,7 @@ from ..averages.exchange_condition import EDGES, list_cell_constants
 from ..base.arrays import Array
 from ..base.files import add_seal, check_seal, write_atomically
 from ..base.outputs import RECORD_FORMAT, RecordFile
-from ..base.reasons import as_reason, full_sentences
+from ..base.reasons import as_reason
 from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
 from ..migrations.stored_reasons import restored
@@ -240,7 +240,7 @@ def _write(group: h5py.Group, run: Run) -> None:
         group["swaps"].attrs["elements"] = list(swaps.elements)
     group.attrs["sampling"] = run.sampling.as_json()
     group.attrs["traits"] = sorted(trait.value for trait in run.traits)
-    doubts = map(as_reason, full_sentences(run, run.doubts))
+    doubts = map(as_reason, run.doubts)
     group.attrs["doubts"] = json.dumps([[x.kind.value, x.fact, x.advice, x.level] for x in doubts])
     if Trait.SHARED_KICKS in run.traits:
         group.attrs["shares_kicks"] = True

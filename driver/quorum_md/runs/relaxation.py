@@ -20,7 +20,7 @@ from ..averages.timeseries import block_length, block_means
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..base.arrays import Array, Integers
 from ..base.elements import atomic_number
-from ..base.reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
+from ..base.reasons import Kind, Reason, doubted
 from ..migrations.pickles import Restorable
 from .swaps import Turnover, of_median_row, rank_turnover
 
@@ -145,9 +145,7 @@ class Relaxation(Restorable):
         `is_of_cell` says that the observable is a function of the cell. The sampling error of an
         average is widened if the run has few independent frames.
         """
-        own: list[Reason] = [
-            as_reason(x) for x in full_reasons(result) if kind_of(x) == Kind.SHORT_RUN
-        ]
+        own: list[Reason] = [x for x in result.reason_details if x.kind == Kind.SHORT_RUN]
         frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
@@ -168,9 +166,9 @@ class Relaxation(Restorable):
             advice += f" at {self.where}"
         if not own and reason.advice:
             advice += f" ({reason.advice})"
-        others = [x for x in result.reasons if x not in own]
+        others = [x for x in result.reason_details if x not in own]
         reason = Reason(reason.kind, reason.fact, advice, reason.level, steps)
-        return doubted(replace(result, reasons=others), reason)
+        return doubted(replace(result, reason_details=others), reason)
 
     def _shortfalls(self, is_of_cell: bool) -> Iterator[Reason]:
         limit = _OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL

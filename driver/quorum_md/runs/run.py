@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any
@@ -25,18 +25,15 @@ from ..base.checks import expect
 from ..base.reasons import (
     OF_MEMBERS,
     Kind,
-    PlainText,
     Reason,
-    Sentences,
-    as_reason,
     doubted,
-    full_sentences,
     overruled,
 )
 from ..base.tables import Column, Table, check_finite, fluctuates
 from ..base.unit_symbols import symbol
 from ..errors import QuorumError
 from ..migrations.pickles import Restorable
+from ..migrations.runs import convert_run
 from ..units import BAR_GPA, ENERGY_EV, energy_unit_eV, thermal_energy_eV
 from .bias import Bias as Bias  # stored pickles name it in this module
 from .conditions import Trait, broken_conditions, conduction
@@ -66,7 +63,7 @@ _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", 
 
 
 @dataclass(frozen=True)
-class Observable(PlainText):
+class Observable(Restorable):
     """Values of one observable in all frames."""
 
     name: str  # name of the column; "cell_h[0]" for one component of a vector
@@ -75,13 +72,12 @@ class Observable(PlainText):
     committee: str | None  # "paired" with the members of the potential, "independent", or None
     note: str  # remarks for the user, one a line
     axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
-    fault: str = ""  # the reason why its average is invalid however long the run is, or ""
+    fault: Reason | None = None  # makes its average invalid, however long the run is
     divisor: int = 1  # number of atoms or molecules by which `values` were divided
     doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
     details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
     sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
     on_lattice: Callable[..., Reweighted] | None = None  # gives that the members of a lattice model
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -121,7 +117,7 @@ class ColumnRoles(Restorable):
 
 
 @dataclass(frozen=True)
-class Run(PlainText):
+class Run(Restorable):
     """Frames of one simulation with the energies of its committee. Unknown settings are None."""
 
     table: Table  # a row for each frame
@@ -148,15 +144,13 @@ class Run(PlainText):
     biases: tuple[Bias, ...] = ()  # biases that acted and were not removed
     trajectories: tuple[str, ...] = ()  # files with the positions of these frames, one per bead
     potentials: tuple[str, ...] = ()  # names of the members, if these have any
-    doubts: tuple[str, ...] = ()  # signs that it did not sample the ensemble that it states
+    doubts: tuple[Reason, ...] = ()  # signs that it did not sample the ensemble that it states
     departures: tuple[Departure, ...] = ()  # stretches outside the data of its model
     digests: tuple[str, ...] = ()  # marks of the runs that the frames are from; see `assemble`
     # step at which the run began, before frames were discarded; its trajectory may begin earlier
     first_step: int | None = None
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
-    _has_one_temperature: bool = True  # this and the next are arguments of 0.2.0, for two traits
-    _shares_kicks: bool = False
     traits: frozenset[Trait] = frozenset()
     # held degrees of freedom, for each of which its temperature has ½kT added to the kinetic
     # energy, as that of i-PI does; NaN if their number is not known
@@ -165,7 +159,6 @@ class Run(PlainText):
     relaxation: Relaxation | None = None  # of all its rows
     # finds the masses of its atoms, which takes further files and is seldom needed
     masses: Callable[[], Masses] | None = field(default=None, compare=False)
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
     stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
     swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
     swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
@@ -182,12 +175,8 @@ class Run(PlainText):
     member: int | None = None  # the member of another run's committee that is said to drive it
     own_runs: tuple[int, ...] = ()  # members whose averages are taken from other runs
 
-    def __post_init__(self, _sentences: Sentences = ()) -> None:
-        super().__post_init__(_sentences)
-        if not self._has_one_temperature:
-            object.__setattr__(self, "traits", self.traits | {Trait.MODE_TEMPERATURES})
-        if self._shares_kicks:
-            object.__setattr__(self, "traits", self.traits | {Trait.SHARED_KICKS})
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        super().__setstate__(convert_run(state))
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -349,26 +338,26 @@ class Run(PlainText):
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
-            return overruled(result, *full_sentences(observable, [observable.fault]))
+            return overruled(result, observable.fault)
         name, relaxation = observable.name, self.relaxation
         own = (x for x in observable.doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
         doubts = [*self.doubts_on(name), *own]
         if not (relaxation and relaxation.is_solid):
             doubts += filter(None, [conduction(name, result, self.traits)])
-        if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
+        if faults := [reason for reason in doubts if reason.level == "invalid"]:
             return overruled(result, faults[0])
         if relaxation and not is_one_of(name, self.roles.accumulated):
             is_of_cell = Trait.SWAPS in self.traits and self.is_of_bulk(observable, energy=False)
             result = relaxation.judged(result, is_of_cell)
         return doubted(result, *doubts)
 
-    def doubts_on(self, name: str) -> list[str]:
+    def doubts_on(self, name: str) -> list[Reason]:
         """The reasons against an observable that follow from the set-up of the run."""
         has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles.point_dipoles
         # a column is of all atoms, whatever the trajectory has
         traits = self.traits - {Trait.SOME_ATOMS} if self.table.has(name) else self.traits
         doubts = [
-            *full_sentences(self, self.doubts),
+            *self.doubts,
             *broken_conditions(name, traits, dipoles, has_members),
         ]
         is_weighted = has_members or self.weights is not None

@@ -23,7 +23,7 @@ from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import RUN_FAR_MEMBERS, Reweighted, is_exact, is_spread_static
 from ..averages.timeseries import block_length
 from ..base.arrays import Array
-from ..base.reasons import Kind, Reason, doubted, full_reasons, kind_of
+from ..base.reasons import Kind, Reason, doubted
 from ..units import EV_A3_BAR, ipi_unit
 from .fluctuations import Run, converted
 from .relaxation import Relaxation
@@ -53,7 +53,7 @@ class _Crystal(Run, Protocol):
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
     members = find_soft_members(run, committee, result)
-    earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
+    earlier = [x for x in result.reason_details if x.kind == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
     far = [k for k in far if k not in committee.own_runs]
     members = [k for k in members if k not in far]
@@ -72,8 +72,8 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
     advice += "" if is_crystal or far else f" ({_SHOW_MOTION.format(spared)})"
     # of such reasons for several observables, the table shows that with the largest shortfall
     reason = Reason(Kind.FAR_MEMBERS, fact, advice, shortfall=1 + len(members))
-    others = [x for x in full_reasons(result) if x not in earlier]
-    return doubted(replace(result, reasons=others), reason)
+    others = [x for x in result.reason_details if x not in earlier]
+    return doubted(replace(result, reason_details=others), reason)
 
 
 def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> list[int]:

@@ -14,7 +14,7 @@ from ase import Atoms
 from ..averages import Result
 from ..base.arrays import Array
 from ..base.checks import nearest
-from ..base.reasons import OF_MEMBERS, as_reason, full_reasons, kind_of, verdict_of
+from ..base.reasons import OF_MEMBERS, Reason, verdict_of
 from ..diagram import Transition
 from ..errors import QuorumError, warn
 from ..phases.fit.fitted_diagram import FittedDiagram
@@ -150,17 +150,17 @@ def _chosen_average(
     if np.size(before.mean) > 1:
         first = (*before.origin.parts, "0")[0]
         raise target.refusal(f"has several numbers; name one, as in '{observable}[{first}]'")
-    _check_verdict(target, source, full_reasons(own.of_driving))
+    _check_verdict(target, source, own.of_driving.reason_details)
     if not np.ptp(values := own.values[:, column]) > 1e-7 * np.abs(values).max():
         raise target.refusal(f"is constant in {source}; give a run in which it is free to change")
     return before, target.wanted(before, study.sample.n_atoms), values
 
 
-def _check_verdict(target: Target, source: str, reasons: Sequence[str]) -> None:
+def _check_verdict(target: Target, source: str, reasons: Sequence[Reason]) -> None:
     """Refuse a quantity that is invalid for the mean of the members, and warn of a doubtful one."""
-    reasons = [x for x in reasons if kind_of(x) not in OF_MEMBERS]
+    reasons = [x for x in reasons if x.kind not in OF_MEMBERS]
     verdict = verdict_of(reasons)
-    for reason in (x for x in reasons if as_reason(x).level == verdict):
+    for reason in (x for x in reasons if x.level == verdict):
         if verdict == "invalid":
             raise target.refusal(f"is invalid in {source}: {reason}")
         warn(f"--target {target.name}: is doubtful in {source}: {reason}")
@@ -204,7 +204,7 @@ def chosen_transition(target: Target, source: str, diagram: FittedDiagram) -> Tr
         names = [diagram.name_transition(x) for x in diagram.transitions if x.kind != "critical"]
         advice = nearest(target.name, [*names, MELTING_POINT]) if names else "widen its range"
         raise target.refusal(f"{source} has no such transition; {advice}")
-    _check_verdict(target, source, full_reasons(found[0]))
+    _check_verdict(target, source, found[0].reason_details)
     value, _ = target.wanted(found[0])
     if found[0].unit == "K" and value <= 0:
         raise target.refusal(f"got {value:g} K, expected a temperature above 0")

@@ -16,7 +16,7 @@ from ..averages import Result
 from ..averages.ensemble import reference_energies
 from ..averages.result import from_members
 from ..base.arrays import Array, Integers
-from ..base.reasons import Problem, full_reasons
+from ..base.reasons import Problem
 from ..base.tables import PathLike
 from ..errors import QuorumError, few
 from ..observables import MOVING, RECIPES, Trajectory
@@ -378,7 +378,7 @@ def no_free_energy(run: Run) -> Result:
     alone = _alone(run)
     energy = alone.average(Observable("energy", "", alone.energies_eV[:, 0], None, ""))
     origin = run.origin(FREE_ENERGY, "eV")
-    others = {"verdict": energy.verdict, "reasons": full_reasons(energy), "origin": origin}
+    others = {"verdict": energy.verdict, "reason_details": energy.reason_details, "origin": origin}
     return from_members(0.0, 0.0, np.empty(0), np.nan, **others)
 
 

@@ -13,7 +13,7 @@ from ..analysis.reports import as_json
 from ..averages.origin import Origin
 from ..averages.result import PlainResult, Result
 from ..averages.verdict import MOST_OF_ALL
-from ..base.reasons import Kind, Reason, full_reasons, kind_of, verdict_of
+from ..base.reasons import Kind, Reason, take_sentences, verdict_of
 from ..errors import few
 from ..migrations.pickles import Restorable
 from .difference import Difference
@@ -34,6 +34,7 @@ _FEW_FOR_A_FIT = 64  # `quorum fit` needs two structures for each of its 32 memb
 _FAR = 4.0  # rest of one frame, in standard deviations of the others, that may be a fault of DFT
 
 
+@take_sentences
 @dataclass(frozen=True, eq=False)
 class Verified(PlainResult):
     """A result at the level of DFT. Its `sampling_error` holds both of the errors below.
@@ -82,7 +83,7 @@ def corrected(
     run_error = np.hypot(run_error, of_driving.sampling_error)
     unknown = np.full(shape, np.nan)[()]
     # far members concern only the model error, which the corrected result does not have
-    inherited = [x for x in full_reasons(of_driving) if kind_of(x) != Kind.FAR_MEMBERS]
+    inherited = [x for x in of_driving.reason_details if x.kind != Kind.FAR_MEMBERS]
     has_far_members = Kind.FAR_MEMBERS in of_driving.reason_kinds
     verdict = verdict_of(inherited) if has_far_members else of_driving.verdict
     return Verified(
@@ -92,7 +93,7 @@ def corrected(
         model_error_noise=unknown,
         members=np.empty((0, *shape)),
         verdict=verdict_of(doubts, verdict),
-        reasons=[*dict.fromkeys([*doubts, *inherited])],
+        reason_details=[*dict.fromkeys([*doubts, *inherited])],
         origin=replace(origin, models={}, potentials=("DFT",)),
         single_point_error=point_error,
         run_error=run_error,

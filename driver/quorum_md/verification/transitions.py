@@ -14,7 +14,7 @@ import numpy as np
 from ase import Atoms
 
 from ..averages.result import PlainResult
-from ..base.reasons import Kind, Problem, full_reasons
+from ..base.reasons import Kind, Problem
 from ..base.tables import PathLike
 from ..diagram import Diagram, TieLine, Transition, TriplePoint
 from ..diagram.combination import LinearCombination
@@ -52,7 +52,7 @@ def compare_result(
         corrected.model_error_noise,
         corrected.members,
         corrected.verdict,
-        full_reasons(corrected),
+        corrected.reason_details,
         replace(corrected.origin, models={}, potentials=("DFT",)),
         single_point_error=np.sqrt(point_variance),
         run_error=np.sqrt(max(corrected.sampling_error**2 - point_variance, 0.0)),

@@ -14,7 +14,7 @@ from ...averages.positions import Table
 from ...averages.result import PlainResult
 from ...base.arrays import Array
 from ...base.checks import expect
-from ...base.reasons import Detail, Kind, verdict_of
+from ...base.reasons import Detail, Kind, Reason, separate_details, verdict_of
 from ...base.tables import PathLike
 from ...base.unit_symbols import symbol
 from ...errors import QuorumError
@@ -71,6 +71,11 @@ class Transition(PlainResult):
     temperature_K: float | None
     pressure_GPa: float | None
     notes: list[str] = field(repr=False)
+    details: tuple[str, ...] = field(default=(), repr=False)  # notes that only --verbose prints
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        separate_details(self)
 
     @property
     def model_error_bound(self) -> Any:
@@ -224,7 +229,7 @@ def _transition(scan: Scan, name: str, part: str | int | None, feature: Feature)
     overruling = [reason for reason in found.reasons if reason.kind in _OF_RUNS]
     if not overruling and not min(passes or [0]):  # the advice to run longer would mislead
         overruling = [x for x in found.reasons if (x.kind, x.level) == (Kind.HYSTERESIS, "invalid")]
-    reasons: list[str] = [*dict.fromkeys(overruling or found.reasons)]
+    reasons: list[Reason] = [*dict.fromkeys(overruling or found.reasons)]
     label = _label(curve, part)
     title = f"{feature.words} of {label}"
     if feature.level is not None:
@@ -276,5 +281,7 @@ def _points(table: Table) -> Array:
 def _notes(scan: Scan, curve: PooledCurve) -> list[str]:
     observable = curve.observable
     own = [Detail(x) if x in observable.details else x for x in observable.note.splitlines()]
-    of_runs = [note for run in scan.runs for note in notes_on(run) if note not in run.doubts]
+    of_runs = [
+        note for run in scan.runs for note in notes_on(run) if note not in map(str, run.doubts)
+    ]
     return [*dict.fromkeys([*own, *of_runs])]

@@ -3,7 +3,7 @@
 import hashlib
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import InitVar, dataclass, field
+from dataclasses import dataclass, field
 from itertools import combinations, product
 from typing import Any
 
@@ -16,9 +16,10 @@ from ...averages.timeseries import block_means
 from ...averages.verdict import worst
 from ...base.arrays import Array
 from ...base.checks import at_least
-from ...base.reasons import Kind, PlainText, Reason, Sentences, full_sentences, verdict_of
+from ...base.reasons import Kind, Reason, verdict_of
 from ...base.tables import PathLike
 from ...errors import QuorumError, warn
+from ...migrations.pickles import Restorable
 from ...runs.lammps.log import ThermoTable
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA
 from . import currents
@@ -37,7 +38,7 @@ _BLOCKS = 500  # blocks whose means give the correlation of currents at frequenc
 
 
 @dataclass(frozen=True)
-class Coefficient(PlainText):
+class Coefficient(Restorable):
     """A transport coefficient, measured in one or more runs."""
 
     # Pairs of value and sampling error. A conductivity has four: the mean over the axes, x, y and
@@ -45,10 +46,9 @@ class Coefficient(PlainText):
     values: list[tuple[float, float]]
     notes: list[str]  # sentences for the user; without values, the last says why
     temperature_K: float = math.nan
-    doubts: Sequence[str] = ()  # those of the notes that speak against the values
+    doubts: Sequence[Reason] = ()  # those of the notes that speak against the values
     verdict: str = "ok"
     _samples: Sequence[Sample] = field(default=(), repr=False, compare=False)  # the runs that count
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 @dataclass(frozen=True, eq=False)
@@ -102,7 +102,7 @@ def transport_of(
         elif len(known) == 1:
             notes.append("--member: one member gives no model error; repeat it for each member")
         doubts = list(_between_members(mean, known))
-        notes += doubts
+        notes += map(str, doubts)
         labels = name, *(f"{name} along {axis}" for axis in "xyz")
         for k, label in enumerate(labels[: len(mean.values or known[0].values)]):
             origin = Origin(label, unit, _models(mean, known), runs=_digests([mean, *known]))
@@ -115,7 +115,7 @@ def transport_of(
     return results
 
 
-def _between_members(mean: Coefficient, members: Sequence[Coefficient]) -> Iterator[str]:
+def _between_members(mean: Coefficient, members: Sequence[Coefficient]) -> Iterator[Reason]:
     """Doubts about runs of members that differ in more or in less than their potentials.
 
     Raises `QuorumError` if two members have the same run.
@@ -167,7 +167,7 @@ def _digests(coefficients: Sequence[Coefficient]) -> tuple[str, ...]:
 
 
 def _with_members(
-    mean: Coefficient, members: Sequence[Coefficient], k: int, origin: Origin, doubts: list[str]
+    mean: Coefficient, members: Sequence[Coefficient], k: int, origin: Origin, doubts: list[Reason]
 ) -> Transport:
     """Value `k` of a coefficient, with the model error from runs of the members.
 
@@ -184,15 +184,11 @@ def _with_members(
             raise QuorumError("--member: the files have different --scale; add a run of the mean")
         values, errors = value + (values - value) / scales, errors / scales
     measured = [x for x in (mean, *members) if x.values]
-    reasons = list(
-        dict.fromkeys(
-            [*(doubt for x in measured for doubt in full_sentences(x, x.doubts)), *doubts]
-        )
-    )
+    reasons = list(dict.fromkeys([*(doubt for x in measured for doubt in x.doubts), *doubts]))
     noise = np.sqrt((errors**2).mean()) if len(errors) else np.nan  # the runs are independent
     verdict = worst(verdict_of(doubts), *(x.verdict for x in measured))
     result = from_members(
-        value, error, values, noise, verdict=verdict, reasons=reasons, origin=origin
+        value, error, values, noise, verdict=verdict, reason_details=reasons, origin=origin
     )
     return Transport(**vars(result), temperature_K=measured[0].temperature_K)
 
@@ -231,7 +227,7 @@ def measure(
     ]
 
     def without_values(why: str) -> Coefficient:
-        return Coefficient([], [*notes, *faults, f"{first.table.path}: {why}"])
+        return Coefficient([], [*notes, *map(str, faults), f"{first.table.path}: {why}"])
 
     liquid = is_liquid([sample.temperature_K for sample in samples])
     if not heat and liquid is False:
@@ -266,7 +262,9 @@ def measure(
     factor = unit * EV_A3_GPA * first.step_fs / 2
     values = [(factor * level, factor * error) for level, error in levels]
     kelvin = kT_eV / BOLTZMANN_EV_K
-    return Coefficient(values, [*notes, *faults], kelvin, faults, verdict_of(faults), samples)
+    return Coefficient(
+        values, [*notes, *map(str, faults)], kelvin, faults, verdict_of(faults), samples
+    )
 
 
 def _samples_of(

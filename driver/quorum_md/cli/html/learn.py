@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...base.reasons import full_reasons, without_advice
+from ...base.reasons import without_advice
 from ...learning.averages.figure import errors_figure
 from ...learning.averages.input import LearnFile
 from ...learning.averages.plan import describe_alloy, make_plan
@@ -78,7 +78,7 @@ def _results(folder: Folder) -> list[Table]:
         title = _title(folder, value.origin.name, value.temperature_K)
         if dft is None:
             of_committee.append(
-                (title, replace(value, reasons=without_advice(full_reasons(value))))
+                (title, replace(value, reason_details=without_advice(value.reason_details)))
             )
         else:
             of_dft.append((title, dft.result()))
@@ -167,7 +167,7 @@ def _rounds(folder: Folder) -> list[Table]:
     values = [
         (
             f"round {k}: {_title(folder, x.origin.name, x.temperature_K)}",
-            replace(x, reasons=without_advice(full_reasons(x))),
+            replace(x, reason_details=without_advice(x.reason_details)),
         )
         for k, entry in rounds
         for x, _, _ in folder.rounds.compared(entry)

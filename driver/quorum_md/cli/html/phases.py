@@ -200,7 +200,9 @@ def _melting_ranges(diagram: FittedDiagram) -> Iterator[Titled]:
 
 def _tie_lines(diagram: FittedDiagram) -> Table:
     (head, *rows), reasons = tabulate_tie_lines(diagram)
-    judged = [Row(row[:-1], row[-1], own) for row, own in zip(rows, reasons, strict=True)]
+    judged = [
+        Row(row[:-1], row[-1], [*map(str, own)]) for row, own in zip(rows, reasons, strict=True)
+    ]
     return Table("Tie lines", head[:-1], judged)
 
 

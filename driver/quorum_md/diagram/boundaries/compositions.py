@@ -9,7 +9,7 @@ import numpy as np
 
 from ...averages.result import PlainResult
 from ...base.arrays import Array
-from ...base.reasons import Kind, Reason, doubted, full_reasons
+from ...base.reasons import Kind, Reason, doubted
 from ..combination import LinearCombination
 from ..free_energy import FreeEnergy
 from ..results import Transition
@@ -89,7 +89,7 @@ def add_compositions(point: Transition) -> Transition:
         response = isothermal.plus(point.balance.times(isothermal.slope(TEMPERATURE)))
         origin = replace(point.origin, name=f"x of {point.phases[number]}", unit="")
         result = response.make_result(origin, fraction, is_judged=False)
-        result = replace(result, verdict=point.verdict, reasons=full_reasons(point))
+        result = replace(result, verdict=point.verdict, reason_details=point.reason_details)
         results.append(judge_solubility(result, float(np.ptp(point.fractions))))
         responses.append(response)
     return replace(point, compositions=tuple(results), composition_responses=tuple(responses))

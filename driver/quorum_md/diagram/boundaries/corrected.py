@@ -9,7 +9,7 @@ import numpy as np
 
 from ...averages.free_energy import SHIFT_DOUBTFUL
 from ...base.arrays import Array
-from ...base.reasons import Kind, Reason, doubted, full_reasons
+from ...base.reasons import Kind, Reason, doubted
 from ...units import BOLTZMANN_EV_K
 from ..combination import LinearCombination
 from ..domain import Domain
@@ -169,7 +169,7 @@ class CorrectedBoundaries:
         if point.is_extrapolated:
             return point
         rivals = self._judge_unmeasured(point.phases, states, shift_eV)
-        return doubted(point, *full_reasons(point), *rivals)
+        return doubted(point, *point.reason_details, *rivals)
 
     def judge_triple_point(self, point: TriplePoint, *others: Reason) -> TriplePoint:
         """Return a corrected triple point with the reasons against its shift, and with `others`."""

@@ -12,7 +12,7 @@ import numpy as np
 
 from ...averages.result import Result
 from ...base.arrays import Array
-from ...base.reasons import Kind, Problem, Reason, problem_in
+from ...base.reasons import Kind, Problem, Reason, Sentence, problem_in
 from ..boundaries.continuation import find_passed_end, mark_replaced
 from ..boundaries.grey_fields import GreyField, describe_limits, find_nearest_field
 from ..domain import JudgedState
@@ -58,7 +58,7 @@ class _Group:
     shortfall: Reason | None = None  # the words of the run on it
 
 
-def list_doubts(diagram: Equilibria, shortfalls: Sequence[str]) -> list[Doubt]:
+def list_doubts(diagram: Equilibria, shortfalls: Sequence[Sentence]) -> list[Doubt]:
     """Return the doubts on the equilibria and all shortfalls, the most urgent one first.
 
     Until a run has finished, the only thing to do is to resume it.

@@ -9,7 +9,7 @@ import numpy as np
 
 from ...averages.result import Result, from_members
 from ...averages.verdict import worst
-from ...base.reasons import Problem, full_reasons
+from ...base.reasons import Problem
 from ..boundaries.transitions import evaluate_where_known
 from ..domain import Domain
 from ..equilibria import Equilibria
@@ -66,7 +66,7 @@ def name_melting_range(melting: MeltingRange) -> dict[str, Result]:
             high.members - low.members,
             np.hypot(low.model_error_noise, high.model_error_noise),
             verdict=worst(low.verdict, high.verdict),
-            reasons=[*dict.fromkeys([*full_reasons(low), *full_reasons(high)])],
+            reason_details=[*dict.fromkeys([*low.reason_details, *high.reason_details])],
             origin=high.origin,
         )
     return named

@@ -6,6 +6,7 @@ import string
 import textwrap
 from collections.abc import Sequence
 
+from ...base.reasons import Sentence
 from ...base.text_table import aligned
 from ..equilibria import Equilibria
 from .doubts import Doubt, list_doubts
@@ -18,7 +19,9 @@ _MOST_FACT_LINES = 3
 _MOST_ACTION_LINES = 2
 
 
-def format_summary(diagram: Equilibria, shortfalls: Sequence[str], ending: str = "") -> list[str]:
+def format_summary(
+    diagram: Equilibria, shortfalls: Sequence[Sentence], ending: str = ""
+) -> list[str]:
     """Return an empty line and the summary; nothing for a diagram without a composition axis.
 
     What does not fit into `MOST_LINES` is counted, and stands in the text above. `ending` is the

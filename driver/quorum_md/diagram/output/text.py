@@ -11,7 +11,7 @@ import numpy as np
 
 from ...averages.result import Result, rounded
 from ...averages.verdict import worst
-from ...base.reasons import Problem, full_reasons
+from ...base.reasons import Reason, Sentence
 from ...base.text_table import aligned
 from ...units import BOLTZMANN_EV_K
 from ..anchoring import ANCHORED
@@ -29,7 +29,7 @@ from .selection import (
     rank_phases,
 )
 
-Table = tuple[list[list[str]], Sequence[Sequence[str]]]  # rows with their head, and their reasons
+Table = tuple[list[list[str]], Sequence[Sequence[Sentence]]]  # head and rows, and their reasons
 _ERRORS = "± sampling", "± model"
 
 
@@ -101,8 +101,8 @@ def _drop_repeated_advice(tables: Sequence[Table], gives_advice: bool) -> Iterat
     """Yield tables in which only the first reason with a piece of advice has it."""
     given = set()
     for rows, reasons in tables:
-        shown: dict[str, str] = {}
-        for reason in (x for own in reasons for x in own if isinstance(x, Problem)):
+        shown: dict[Sentence, Sentence] = {}
+        for reason in (x for own in reasons for x in own if isinstance(x, Reason)):
             is_new = gives_advice and reason.advice not in given
             shown.setdefault(reason, reason if is_new else reason.fact)
             given.add(reason.advice)
@@ -131,7 +131,7 @@ def _tabulate_phases(diagram: Equilibria) -> Table:
         rows.append(
             [phase.name, str(phase.n_atoms), *where, *format_result(result), result.verdict]
         )
-        reasons.append(full_reasons(result))
+        reasons.append(result.reason_details)
     return rows, reasons
 
 
@@ -157,21 +157,21 @@ def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
         "members": any(len(point.members) for point in points),
     }
     are_shown = [optional.get(heading, True) for heading in rows[0]]
-    return _select_columns(rows, are_shown), [full_reasons(point) for point in points]
+    return _select_columns(rows, are_shown), [point.reason_details for point in points]
 
 
 def _tabulate_compositions(diagram: Equilibria) -> Table:
     points = diagram.placed_transitions
     named = [pair for x in points for pair in name_compositions(x, x.compositions)]
     rows = [[name, *_format_fraction(result), result.verdict] for name, result in named]
-    return [["composition", "x", *_ERRORS, "verdict"], *rows], [full_reasons(x) for _, x in named]
+    return [["composition", "x", *_ERRORS, "verdict"], *rows], [x.reason_details for _, x in named]
 
 
 def _tabulate_orderings(diagram: Equilibria) -> Table:
     points = list_orderings(diagram)
     rows = [[x.phases[0], f"{x.fractions[0]:.2f}", *format_result(x), x.verdict] for x in points]
     head = ["continuous ordering of", "x", "T / K", *_ERRORS, "verdict"]
-    return [head, *rows], [full_reasons(point) for point in points]
+    return [head, *rows], [point.reason_details for point in points]
 
 
 def _tabulate_triple_points(diagram: Equilibria) -> Table:
@@ -179,7 +179,7 @@ def _tabulate_triple_points(diagram: Equilibria) -> Table:
     for point in diagram.triple_points:
         cells = [*format_result(point.temperature), *format_result(point.pressure)]
         rows.append([" + ".join(point.phases), *cells, point.temperature.verdict])
-    return rows, [full_reasons(point.temperature) for point in diagram.triple_points]
+    return rows, [point.temperature.reason_details for point in diagram.triple_points]
 
 
 def _tabulate_ranking(diagram: Equilibria) -> Table:
@@ -192,7 +192,7 @@ def _tabulate_ranking(diagram: Equilibria) -> Table:
         at = f"{pressure_GPa:.4g} GPa" if PRESSURE in diagram.domain.axes else f"{kelvin:.4g} K"
         votes = ", ".join(f"{name} {share:.0%}" for name, share in (shares or {}).items() if share)
         rows.append([at, *phases[:2], *format_result(lead, 1e3), votes or "–"])
-    return rows, [full_reasons(ranking.lead) for ranking in rankings]
+    return rows, [ranking.lead.reason_details for ranking in rankings]
 
 
 def _tabulate_metastable_phases(diagram: Equilibria) -> Table:
@@ -200,7 +200,7 @@ def _tabulate_metastable_phases(diagram: Equilibria) -> Table:
     for x in diagram.metastable_phases:
         where = diagram.phase(x.phase).describe([x.temperature_K, 0, x.fraction])
         rows.append([x.phase, where, *format_result(x.distance, 1e3), x.distance.verdict])
-    return rows, [full_reasons(x.distance) for x in diagram.metastable_phases]
+    return rows, [x.distance.reason_details for x in diagram.metastable_phases]
 
 
 def tabulate_tie_lines(diagram: Equilibria) -> Table:
@@ -217,7 +217,7 @@ def tabulate_tie_lines(diagram: Equilibria) -> Table:
         limits_K = dict.fromkeys(f"{lines[k].temperature_K:.4g}" for k in (0, -1))
         rows.append([f"{' … '.join(limits_K)} K", *row])
         results = (end for line in lines for end in line.fractions)
-        reasons.append([*dict.fromkeys(reason for end in results for reason in full_reasons(end))])
+        reasons.append([*dict.fromkeys(reason for end in results for reason in end.reason_details)])
     return rows, reasons
 
 
@@ -233,7 +233,7 @@ def _tabulate_melting_range(melting: MeltingRange) -> Iterator[Table]:
     ends = name_melting_range(melting)
     rows = [[name, *format_result(end), end.verdict] for name, end in ends.items()]
     head = [f"melting range of {melting.phases[0]}", "T / K", *_ERRORS, "verdict"]
-    yield [head, *rows], [full_reasons(end) for end in ends.values()]
+    yield [head, *rows], [end.reason_details for end in ends.values()]
     both = melting.partition_at_solidus, melting.partition_at_liquidus
     verdict = worst(*(x.verdict for x in both if np.isfinite(x.mean).all()))
     rows = [
@@ -255,7 +255,7 @@ def _tabulate_vacancies(diagram: Equilibria) -> Table:
             powers = map(_format_exponential, (-result.mean / kT_eV, error_eV / kT_eV))
             where = diagram.domain.describe(state)
             rows.append([name, where, *format_result(result), *powers, result.verdict])
-            reasons.append(full_reasons(result))
+            reasons.append(result.reason_details)
     return rows, reasons
 
 

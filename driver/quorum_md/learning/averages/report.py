@@ -10,7 +10,7 @@ import numpy as np
 
 from ...base.checks import duration_words
 from ...base.files import STOPPED
-from ...base.reasons import full_reasons, without_advice
+from ...base.reasons import without_advice
 from ...base.remedies import worded
 from ...errors import QuorumError, few
 from ...lammps import plugin
@@ -71,7 +71,7 @@ def numbers(file: LearnFile) -> dict[str, Any]:
 
 def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
     """The keys of a value of the committee. `dft` has those of `quorum verify`."""
-    own = value.numbers() | {"reasons": [*map(str, without_advice(full_reasons(value)))]}
+    own = value.numbers() | {"reasons": [*map(str, without_advice(value.reason_details))]}
     more: dict[str, Any] = {"dft": None}
     more |= {"dft_shift": value.dft_shift, "dft_shift_error": value.dft_shift_error}
     if dft is not None:

@@ -22,7 +22,7 @@ from numpy.random import Generator
 
 from ...base.checks import duration_s, duration_words
 from ...base.files import CONTINUE, STOPPED, is_locked, read_json, write_json, writing
-from ...base.reasons import Kind, kind_of, problem_in
+from ...base.reasons import Kind, kind_of
 from ...base.run_file import InputFile
 from ...errors import QuorumWarning
 from ...lammps import plugin
@@ -222,7 +222,8 @@ def telling_warnings(tell: Callable[[str], None], told: set[str]) -> Iterator[No
 
     def show(message: Warning | str, *_: Any, **__: Any) -> None:
         key = re.sub(r"[\d.]+", "", str(message))  # the numbers change from round to round
-        if key not in told and kind_of(problem_in(message)) != Kind.FEW_SINGLE_POINTS:
+        kinds = map(kind_of, getattr(message, "args", ()))
+        if key not in told and Kind.FEW_SINGLE_POINTS not in kinds:
             told.add(key)
             tell(f"  warning: {message}")
 

@@ -200,7 +200,7 @@ def check_transitions(diagram: FittedDiagram) -> None:
     if any(x.is_stable for x in diagram.transitions) or any(map(diagram.tie_lines, kelvins)):
         return
     if missing := missing_phases(diagram):
-        raise NoDiagram(missing[0], needs_data=True)
+        raise NoDiagram(str(missing[0]), needs_data=True)
     crossing = extrapolate_crossing(diagram.domain, diagram.competing)
     where = f": by their slopes, {crossing.words}" if crossing else ""
     # Every crystal melts, so only a fault of the committee keeps a free search from finding that.

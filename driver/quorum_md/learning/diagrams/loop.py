@@ -26,7 +26,7 @@ from ase import Atoms
 from ...base.checks import duration_words
 from ...base.files import CONTINUE, writing
 from ...base.launch import settle_ranks
-from ...base.reasons import Kind, Reason, problem_in
+from ...base.reasons import Kind, Reason, Sentence, problem_in
 from ...diagram import Transition
 from ...diagram.output.files import CSV_NAME, TDB_NAME, write_tables
 from ...models import load_potential
@@ -503,7 +503,7 @@ class DiagramLoop(Loop):
         entry.verdict = verified.verdict
         write_tables(verified.corrected, self.file.folder)
         shortfalls = self.shortfalls_of(verified)
-        self._conclude(entry, fault_of_fit, "; ".join(shortfalls[:1]))
+        self._conclude(entry, fault_of_fit, str(shortfalls[0]) if shortfalls else "")
 
     def _conclude(self, entry: Round, fault_of_fit: str, shortfall: str) -> None:
         """Note in the last round what is next. If it has failed, an earlier result may remain."""
@@ -513,7 +513,7 @@ class DiagramLoop(Loop):
             return
         earlier = self._verified_in(number)
         write_tables(earlier.corrected, self.file.folder)
-        lacking = "; ".join(self.shortfalls_of(earlier)[:1])
+        lacking = str(next(iter(self.shortfalls_of(earlier)), ""))
         self._end_or_refit(entry, fault_of_fit if lacking else "", lacking)
         if entry.stage == ENDED:
             failure = (
@@ -521,7 +521,7 @@ class DiagramLoop(Loop):
             )
             entry.lines.append(f"  round {number} remains the result, as {failure}")
 
-    def shortfalls_of(self, verified: VerifiedDiagram) -> list[str]:
+    def shortfalls_of(self, verified: VerifiedDiagram) -> list[Sentence]:
         """Sentences on what a verified diagram lacks."""
         goals, asked = goals_of(self.file, verified.diagram), self.settings.goal
         is_asked = bool(asked.error_K or asked.error_GPa)

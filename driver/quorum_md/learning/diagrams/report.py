@@ -14,6 +14,7 @@ from ase import Atoms
 
 from ...base.checks import duration_words
 from ...base.files import CONTINUE, STOPPED, lock, writing
+from ...base.reasons import Sentence
 from ...base.run_file import check_all_keys
 from ...base.text_table import aligned
 from ...diagram import Diagram
@@ -193,7 +194,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
     for sentence in [
         *describe_compositions(system),
         *loop.describe_reference(),
-        *_outdated(loop),
+        *map(str, _outdated(loop)),
         *loop.list_warnings(),
     ]:
         tell(sentence)
@@ -204,9 +205,9 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
     return 0 if loop.is_done or dft.budget >= loop.n_usual else STOPPED
 
 
-def _outdated(loop: DiagramLoop) -> list[str]:
+def _outdated(loop: DiagramLoop) -> list[Sentence]:
     """Sentences on the changes of the input that the next start will act on."""
-    sentences: list[str] = [*loop.search.doubts, *loop.search.untried_alloys.values()]
+    sentences: list[Sentence] = [*loop.search.doubts, *loop.search.untried_alloys.values()]
     sentences += loop.labels.default_moments.doubts
     if loop.state.changes:
         sentence = f"{loop.state.changes}; the next start sets them aside"
@@ -242,11 +243,11 @@ def status(path: str, tell: Tell) -> int:
     for number, entry in enumerate(loop.state.rounds, 1):
         tell("\n".join([*lines_of(loop.state, number), *entry.lines]))
     last = f"{loop.labels.n_done} DFT calculations are done" if is_running else loop.sentence()
-    tell("\n".join([*_outdated(loop), *activity, last]))
+    tell("\n".join([*map(str, _outdated(loop)), *activity, last]))
     return loop.code_of_end if loop.is_done and not _outdated(loop) else STOPPED
 
 
-def _shortfalls(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
+def _shortfalls(loop: DiagramLoop, verified: VerifiedDiagram) -> list[Sentence]:
     state, sentences = loop.state, loop.shortfalls_of(verified)
     is_of_other_round = state.n_verified < len(state.rounds)
     if not loop.is_done or (is_of_other_round and state.last.problem not in ("", *sentences)):
@@ -276,7 +277,7 @@ def lines(
     """The verified values as a table with notes and a summary, and True if something is lacking."""
     notes, shortfalls = notes_on(loop, verified), _shortfalls(loop, verified)
     diagram = verified.compared
-    remarks = [*list_remarks(diagram), *notes, *shortfalls]
+    remarks = [*list_remarks(diagram), *notes, *map(str, shortfalls)]
     text = table_of(replace(verified.verification, notes=remarks)) + format_experiment(diagram)
     ending = describe_figure(diagram, figure, loop.file.path)
     return text + format_summary(diagram, shortfalls, ending), bool(shortfalls)
@@ -312,7 +313,7 @@ def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
     shortfalls = _shortfalls(loop, verified)
     return content | {
         **collect_experiment(verified.compared),
-        "shortfalls": shortfalls,
+        "shortfalls": [*map(str, shortfalls)],
         "reached": not shortfalls,
         "n_calculations": loop.labels.n_done,
         "n_rounds": len(loop.state.rounds),

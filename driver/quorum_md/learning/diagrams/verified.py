@@ -10,7 +10,7 @@ from typing import Any
 
 from ase import Atoms
 
-from ...base.reasons import OF_REFERENCE, Kind, Reason
+from ...base.reasons import OF_REFERENCE, Kind, Reason, Sentence
 from ...diagram.equilibria import Equilibria
 from ...diagram.measurements import Measurement
 from ...phases.fit.fitted_diagram import FittedDiagram
@@ -160,7 +160,7 @@ class VerifiedDiagram:
 
     def shortfalls(
         self, goals: dict[str, float], is_asked: bool, ways_to_omit: dict[str, str]
-    ) -> list[str]:
+    ) -> list[Sentence]:
         """Sentences on what is not verified, not ok, or less exact than `is_asked` for."""
         missing = missing_phases(self.diagram, ways_to_omit)
         sentences = [*missing, *dict.fromkeys(self.study.left_out)]

@@ -142,7 +142,8 @@ class Store:
 
     def write(self, kind: str, state: State, number: int, block: Block) -> None:
         buffer = io.BytesIO()
-        np.savez(buffer, **block, change_kind=kind_of(block["change"]).value)
+        change = {"change": str(block["change"]), "change_kind": kind_of(block["change"]).value}
+        np.savez(buffer, **{**block, **change})
         folder = self.folder(kind, state)
         with files.writing(folder, files.CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)

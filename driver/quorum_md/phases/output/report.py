@@ -11,7 +11,7 @@ import numpy as np
 
 from ...base.files import write_atomically
 from ...base.model_notes import notes_on_tuning
-from ...base.reasons import Kind, Reason
+from ...base.reasons import Kind, Reason, Sentence
 from ...base.text_table import aligned
 from ...diagram.boundaries.missed import (
     extrapolate_crossing,
@@ -152,19 +152,19 @@ def _left(diagram: FittedDiagram) -> str:
     return describe_next_round(diagram)
 
 
-def shortfalls(diagram: FittedDiagram) -> list[str]:
+def shortfalls(diagram: FittedDiagram) -> list[Sentence]:
     """Sentences on what the run file asks for and has not got."""
     return _describe_unfinished(diagram) or _list_final_shortfalls(diagram)
 
 
-def _describe_unfinished(diagram: FittedDiagram, is_running: bool = False) -> list[str]:
+def _describe_unfinished(diagram: FittedDiagram, is_running: bool = False) -> list[Sentence]:
     advice = f"resume with `quorum phases {diagram.system.file.path}`"
     left = "Further runs are planned" if is_running else _left(diagram)
     fact = f"not finished ({left[:1].lower()}{left[1:]})"
     return [Reason(Kind.UNFINISHED_RUN, fact, advice)] if left else []
 
 
-def _list_final_shortfalls(diagram: FittedDiagram) -> list[str]:
+def _list_final_shortfalls(diagram: FittedDiagram) -> list[Sentence]:
     path = diagram.system.file.path
     sentences = [*missing_phases(diagram), *added_shortfalls(diagram), *alloy_shortfalls(diagram)]
     if diagram.system.finds_range and not sentences and not diagram.transitions:
@@ -195,12 +195,12 @@ def _list_final_shortfalls(diagram: FittedDiagram) -> list[str]:
 
 def missing_phases(
     diagram: FittedDiagram, other_ways: Mapping[str, str] | None = None
-) -> list[str]:
+) -> list[Sentence]:
     """Sentences on phases without a free energy, or without one where a transition would be.
 
     `other_ways` has further advice by the name of a phase.
     """
-    sentences: list[str] = []
+    sentences: list[Sentence] = []
     for runs in (runs for runs in diagram.all_runs if runs.phase.name not in diagram.phases):
         if runs.is_dispensable and not all(phase.is_melt for phase in diagram.free_energies):
             continue
@@ -237,7 +237,7 @@ def _advice_on_allowances(target: ErrorTarget, system: System) -> str:
     return f"{', '.join(causes)}; give [run] {' and '.join(keys)}, and another [output] folder"
 
 
-def _unseen(diagram: FittedDiagram) -> list[str]:
+def _unseen(diagram: FittedDiagram) -> list[Sentence]:
     """Sentences on transitions that lie where a phase has not held."""
     if sentence := describe_glass(diagram):
         return [sentence]
@@ -386,10 +386,14 @@ def lines(diagram: FittedDiagram, is_running: bool = False, figure: str | None =
     """
     further = [nuclei_table(diagram)]
     if lacking := _describe_unfinished(diagram, is_running):  # the only advice is then to go on
-        tables = [*lacking, "", *format_diagram(diagram, notes_on(diagram), further, False)]
+        tables = [
+            *map(str, lacking),
+            "",
+            *format_diagram(diagram, notes_on(diagram), further, False),
+        ]
     else:
         lacking = _list_final_shortfalls(diagram)
-        tables = format_diagram(diagram, [*notes_on(diagram), *lacking], further)
+        tables = format_diagram(diagram, [*notes_on(diagram), *map(str, lacking)], further)
     ending = describe_figure(diagram, figure, diagram.system.file.path)
     return tables + format_experiment(diagram) + format_summary(diagram, lacking, ending)
 
@@ -412,7 +416,10 @@ def numbers(diagram: FittedDiagram) -> dict[str, Any]:
         for runs in diagram.all_runs
     }
     phases = add_included_phases(phases, diagram.system.hosts)
-    of_runs: dict[str, Any] = {"nuclei": nuclei_numbers(diagram), "shortfalls": shortfalls(diagram)}
+    of_runs: dict[str, Any] = {
+        "nuclei": nuclei_numbers(diagram),
+        "shortfalls": [*map(str, shortfalls(diagram))],
+    }
     estimates = diagram.system.choices.estimates
     of_runs["left_out"] = {
         phase.name: estimates[phase.name].reason
@@ -439,7 +446,7 @@ def _phase_numbers(diagram: FittedDiagram, runs: PhaseRuns) -> dict[str, Any]:
             for state, means in runs.states.items()
         ],
         "changed": [
-            state._asdict() | {"change": change, "change_kind": change.kind.value}
+            state._asdict() | {"change": str(change), "change_kind": change.kind.value}
             for state, change in changes
         ],
         "anchors": [

@@ -506,7 +506,7 @@ class Search:
         if n_hidden := len(self.relaxed) - n_screened + self.n_of_library - len(shown):
             lines.append(f"and {n_hidden} more that are not needed")
         head = lines[0].removesuffix("verdict").rstrip()
-        return [head, *lines[1:], *self.remarks, *self.untried_alloys.values()]
+        return [head, *lines[1:], *self.remarks, *map(str, self.untried_alloys.values())]
 
     def numbers(self) -> list[dict[str, Any]]:
         """The candidates for JSON."""

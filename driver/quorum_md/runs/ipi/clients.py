@@ -18,7 +18,7 @@ import numpy as np
 
 from ...averages.timeseries import variance_of_mean
 from ...base.arrays import Array
-from ...base.reasons import Kind, Reason, full_sentences
+from ...base.reasons import Kind, Reason
 from ...base.tables import PathLike, text_blocks, text_lines
 from ...migrations.stored_reasons import restored
 from ..run import Run
@@ -120,7 +120,7 @@ def add_findings(run: Run, forces: Sequence[Force], committee_unit: str) -> Run:
             doubts.append(Reason(Kind.OTHER_POTENTIAL, fact, advice))
     matches = (_MODEL.fullmatch(x) for models in served for x in models)
     names = run.table.models or {x[2]: x[1] for x in matches if x}
-    doubts_now = (*full_sentences(run, run.doubts), *doubts)
+    doubts_now = (*run.doubts, *doubts)
     return replace(run, table=replace(run.table, models=names), doubts=doubts_now)
 
 

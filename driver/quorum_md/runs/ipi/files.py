@@ -16,6 +16,7 @@ from ...base import tables
 from ...base.arrays import Array, Integers
 from ...base.elements import atomic_number
 from ...base.files import read_digests
+from ...base.reasons import Reason
 from ...base.tables import Column, NumberRows, PathLike, Table
 from ...base.text import read_text
 from ...errors import QuorumError
@@ -64,7 +65,7 @@ class IpiSystem:
     bias: tuple[str, ...] = ()  # force fields in <bias>, with weights other than 1
     ramps: tuple[str, ...] = ()  # "temperature" or "pressure", if that changes during the run
     problem: str = ""  # why it samples no ensemble, or ""
-    doubt: str = ""  # why its ensemble may not be canonical, or ""
+    doubt: Reason | None = None  # why its ensemble may not be canonical
     damped: bool = False  # a thermostat acts on each atom
     damping_time_fs: float | None = None  # its time
     traits: frozenset[Trait] = frozenset()
@@ -263,7 +264,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         tuple(_bias(ensemble)),
         tuple(_RAMPS[mode] for mode in modes if mode in _RAMPS),
         problem,
-        next(iter(doubts), ""),
+        next(iter(doubts), None),
         *_damping(dynamics),
         frozenset(traits),
         _n_held(motions),

@@ -12,6 +12,7 @@ import numpy as np
 
 from ...averages.canonical import barostat_doubt
 from ...base.arrays import Array
+from ...base.reasons import Reason
 from ...base.tables import Column, PathLike, Table, check_finite, match_steps
 from ...errors import QuorumError, few, warn
 from ...structures.beside import find_facts, masses_of
@@ -241,7 +242,7 @@ def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[st
     return {name: np.concatenate([part.column(name) for part in moving]) for name in names}
 
 
-def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:
+def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[Reason, ...]:
     """Check the barostat of `fix nph`, which keeps its ptemp, or else the initial temperature.
 
     The first frame after the fix shows that temperature, even if a later run is averaged.
@@ -254,7 +255,7 @@ def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) ->
             # without a thermostat of its own, it only sets the mass of the barostat
             is_kept = options.get("pchain") != "0" and not run.exchange
             stated_K = number_of(options["ptemp"], {}) if is_kept else None
-            doubt = barostat_doubt(stated_K / run.temperature_K, 0.0) if stated_K else ""
+            doubt = barostat_doubt(stated_K / run.temperature_K, 0.0) if stated_K else None
             return (doubt,) if doubt else ()
         begun = [x for x in tables if any(w[:2] == ("fix", fix.identity) for w in x.commands)]
         if begun and "Temp" in begun[-1].names:

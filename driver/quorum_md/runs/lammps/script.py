@@ -242,21 +242,21 @@ class Script:
         return [word for word in words if re.fullmatch(r"v_\w+", word)]
 
     @property
-    def one_seed(self) -> str:
-        """A note if two fixes draw the same random numbers, which makes averages wrong; or ""."""
+    def one_seed(self) -> Reason | None:
+        """A note if two fixes draw the same random numbers, which makes averages wrong; or None."""
         first: dict[Words, Fix] = {}
         for fix in self.fixes.values():
             seed = () if fix.row.seed is None else fix.args[fix.row.seed :][:1]
             if seed and (other := first.setdefault((fix.style, *seed), fix)) is not fix:
                 fact = f"{fix.name} has the random numbers of {other.name}"
                 return Reason(Kind.WRONG_ENSEMBLE, fact, "give it another seed")
-        return ""
+        return None
 
     @cached_property
     def ensemble(self) -> Ensemble:
         """The ensemble that the fixes sample."""
         fixes, problems, notes = self.fixes.values(), list[str](), list[str]()
-        notes += filter(None, [self.one_seed])
+        notes += [str(self.one_seed)] if self.one_seed else []
         temperatures, pressures = dict[str, float](), set[float]()
         has_shear = False
         for fix in fixes:

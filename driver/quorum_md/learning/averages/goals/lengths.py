@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from ....base.reasons import CURED_BY_LENGTH, OF_MEMBERS, full_reasons, kind_of, problem_in
+from ....base.reasons import CURED_BY_LENGTH, OF_MEMBERS, problem_in
 from ....models.dft.labeller import NeedsPerson
 from ..runs.averaged import AveragedRun
 from ..state.rounds import Value
@@ -27,7 +27,7 @@ class Sampled(NamedTuple):
 
 def _is_too_short(value: Value) -> bool:
     return value.verdict != "ok" and any(
-        kind_of(reason) in CURED_BY_LENGTH - OF_MEMBERS for reason in full_reasons(value)
+        reason.kind in CURED_BY_LENGTH - OF_MEMBERS for reason in value.reason_details
     )
 
 
@@ -50,7 +50,7 @@ def need_of(value: Value, error: float, length: float) -> str | None:
         return "sampling noise hides its model error" if length < LONGEST else None
     if value.verdict == "ok":
         return ""
-    is_curable = all(kind_of(reason) in CURED_BY_LENGTH for reason in full_reasons(value))
+    is_curable = all(reason.kind in CURED_BY_LENGTH for reason in value.reason_details)
     return "its model error is in doubt" if is_curable and length < _LONGEST_FOR_MEMBERS else None
 
 
@@ -104,7 +104,7 @@ def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) ->
         return
     where = f"{value.origin.name} at {value.temperature_K:g} K is {value} after {n_steps} steps"
     why = (
-        f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else full_reasons(value)[0]
+        f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else value.reason_details[0]
     )
     more = _rough(max(needed, 2 * n_steps) / (LONGEST / 4))
     raise NeedsPerson(

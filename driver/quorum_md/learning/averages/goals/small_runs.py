@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ....base.reasons import full_reasons, problem_in
+from ....base.reasons import problem_in
 from ....errors import QuorumError
 from ....observables import RECIPES
 from ....runs.lammps.script import ALIASES
@@ -72,7 +72,7 @@ def check_covered(run: SmallRun, observable: str) -> None:
     except QuorumError as error:
         raise NotCovered(problem_in(error).fact) from error
     if average.verdict != "ok":
-        raise NotCovered(f"{where}: {problem_in(full_reasons(average)[0]).fact}")
+        raise NotCovered(f"{where}: {problem_in(average.reason_details[0]).fact}")
 
 
 def scale_of(observable: str, large: Value, small: Value, run: AveragedRun, ratio: float) -> float:

@@ -13,7 +13,7 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ....base.reasons import full_reasons, problem_in, verdict_of
+from ....base.reasons import problem_in, verdict_of
 from ....models.dft.labeller import NeedsPerson
 from ....verification.boundaries import make_boundary
 from ....verification.cells import UselessCells
@@ -147,8 +147,8 @@ class Transition(Goal):
 
         def corrections() -> list[Correction]:
             (result,) = study.compare(study.correct()).values()
-            reasons = full_reasons(with_brief_departures_allowed(result))
-            reasons = [reason for reason in reasons if reason not in transition.reasons]
+            reasons = with_brief_departures_allowed(result).reason_details
+            reasons = [reason for reason in reasons if reason not in transition.reason_details]
             # the value has the error and the reasons of the runs already
             added_variance = max(0.0, result.run_error**2 - transition.sampling_error**2)
             numbers = (

@@ -63,7 +63,7 @@ class Left(Exception):
     """A run gives no average, for the reason that is the message."""
 
     def value(self, temperature_K: float, observable: str) -> Value:
-        return Value(temperature_K, reasons=[*self.args], observable=observable)
+        return Value(temperature_K, reason_details=[*self.args], observable=observable)
 
 
 class Setup(NamedTuple):

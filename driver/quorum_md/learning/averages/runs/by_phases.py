@@ -168,7 +168,7 @@ class PhasesRun:
             failure = Reason(
                 Kind.RUN_FAILS, f"{self.folder}: {first_error(output)}", level="invalid"
             )
-            return Part(Value(kelvin, reasons=[failure]), failure), kelvin
+            return Part(Value(kelvin, reason_details=[failure]), str(failure)), kelvin
         part, next_K = self.outcome(diagram, kelvin)
         return part._replace(goal_K=error_K), next_K
 
@@ -201,7 +201,8 @@ class PhasesRun:
 
         def without_value(reason: Reason, is_obstacle: bool = True) -> Part:
             is_obstacle &= reason.kind not in OF_COMMITTEE
-            return Part(Value(kelvin, unit="K", reasons=[reason]), reason if is_obstacle else "")
+            obstacle = str(reason) if is_obstacle else ""
+            return Part(Value(kelvin, unit="K", reason_details=[reason]), obstacle)
 
         for runs in diagram.all_runs:
             if not _spread_eV(runs) < self.conditions.spread_eV:
@@ -236,7 +237,7 @@ class PhasesRun:
         )
         if is_vague:  # more data may bring one
             return Part(
-                Value(kelvin, model_error=model_error_K, unit="K", reasons=[reason])
+                Value(kelvin, model_error=model_error_K, unit="K", reason_details=[reason])
             ), kelvin
         return without_value(lost or reason, bool(lost)), next_K
 

@@ -62,7 +62,7 @@ def early_melting_point(frames: Sequence[Atoms], potential: Potential, guess_K: 
                 "not run yet: the committee cannot run small cells of both phases to their end",
                 level="invalid",
             )
-            return Value(guess_K, model_error=math.inf, unit="K", reasons=[reason])
+            return Value(guess_K, model_error=math.inf, unit="K", reason_details=[reason])
         results = potential.evaluate(phase, forces=False)
         pairs = zip(phase, results, strict=True)
         energies_eV.append(np.mean([np.divide(x.member_energies_eV, len(y)) for y, x in pairs], 0))
@@ -73,7 +73,7 @@ def early_melting_point(frames: Sequence[Atoms], potential: Potential, guess_K: 
         f"not run yet: the model error would be {part * guess_K:.0f} K",
         level="invalid",
     )
-    return Value(guess_K, model_error=part * guess_K, unit="K", reasons=[reason])
+    return Value(guess_K, model_error=part * guess_K, unit="K", reason_details=[reason])
 
 
 def shift_by_dft(
@@ -223,9 +223,9 @@ class MeltingRun:
         factor = _MOVES.get(reason.kind, 1.0) if reason else 1.0
         if failure:
             failed = Reason(Kind.RUN_FAILS, failure, level="invalid")
-            return Value(kelvin, reasons=[failed]), factor * kelvin
+            return Value(kelvin, reason_details=[failed]), factor * kelvin
         if reason:
-            return Value(kelvin, reasons=[reason.about(str(folder))]), factor * kelvin
+            return Value(kelvin, reason_details=[reason.about(str(folder))]), factor * kelvin
         value = self._analysed(folder / "pin", kelvin)
         is_far = abs(value.mean - kelvin) > 2 * value.sampling_error
         return value, value.mean if is_far else kelvin
@@ -300,6 +300,6 @@ class MeltingRun:
             kind = Kind.REFUSED_RUN if report.refused else Kind.NO_TRANSITION
             fact = next(iter(report.refused), report.branches[0].reason)
             reason = Reason(kind, f"{folder}: {fact}", level="invalid")
-            return Value(kelvin, sampling_error=math.inf, reasons=[reason])
+            return Value(kelvin, sampling_error=math.inf, reason_details=[reason])
         (value,) = values_of(with_brief_departures_allowed(melting), kelvin, MELTING_POINT)
         return with_held_out(value, self.shift_eV, melting.slope_eV_K)

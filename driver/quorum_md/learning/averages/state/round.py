@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import math
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 import numpy as np
 
 from ....averages.origin import Origin
 from ....averages.result import Result, is_bound
-from ....base.reasons import Kind, Sentences, full_reasons, kind_of, verdict_of
+from ....base.reasons import Kind, Reason, verdict_of
 from ...common.tables import MEMBERS_MIN
 from ..input import Average
 from .verified import Record
@@ -31,7 +31,7 @@ class Value(Result):
     sampling_error: float = math.nan
     model_error: float = math.nan  # or its upper bound
     verdict: str = "invalid"
-    reasons: list[str] = field(default_factory=list)
+    reason_details: list[Reason] = field(default_factory=list)
     unit: str = ""
     # the average by each
     members: list[float] = field(default_factory=list)  # type: ignore[assignment]
@@ -42,10 +42,9 @@ class Value(Result):
     model_error_noise: float = math.nan
     model_error_is_bound: bool = False
     origin: Origin = field(default_factory=Origin, repr=False)  # its name tells numbers apart
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
-    def __post_init__(self, _sentences: Sentences = ()) -> None:
-        super().__post_init__(_sentences)
+    def __post_init__(self) -> None:
+        super().__post_init__()
         given: Any = self.origin
         if isinstance(given, dict):  # from JSON
             parts: Any = {key: tuple(x) if isinstance(x, list) else x for key, x in given.items()}
@@ -79,9 +78,11 @@ def with_brief_departures_allowed(result: R) -> R:
     and then in any long run of the loop. New DFT results test the last committee in its place.
     """
     own: Any = result
-    rest = [x for x in full_reasons(result) if kind_of(x) != Kind.BRIEFLY_OUTSIDE_DATA]
+    rest = [x for x in result.reason_details if x.kind != Kind.BRIEFLY_OUTSIDE_DATA]
     return (
-        result if rest == result.reasons else replace(own, verdict=verdict_of(rest), reasons=rest)
+        result
+        if rest == result.reason_details
+        else replace(own, verdict=verdict_of(rest), reason_details=rest)
     )
 
 
@@ -101,7 +102,7 @@ def values_of(result: Result, temperature_K: float, observable: str) -> list[Val
             sampling,
             model,
             result.verdict,
-            full_reasons(result),
+            result.reason_details,
             result.unit,
             own,
             observable=observable,

@@ -11,7 +11,7 @@ from typing import Any
 
 from ....averages.explain import rounded
 from ....base.files import write_json
-from ....base.reasons import full_reasons, without_advice
+from ....base.reasons import without_advice
 from ....errors import QuorumError
 from ....migrations.stored_reasons import with_details, with_reasons
 from ...common.loop import ROUNDS, model_of
@@ -300,8 +300,8 @@ class Rounds:
 
     def _lines_of(self, value: Value, error: float, start: str) -> list[str]:
         """A value, with the doubts on it. Their advice is left out: the loop acts by itself."""
-        facts = without_advice(full_reasons(value))
-        text = "; ".join(facts) if math.isnan(value.mean) else value.with_errors()
+        facts = without_advice(value.reason_details)
+        text = "; ".join(map(str, facts)) if math.isnan(value.mean) else value.with_errors()
         state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
         name = self.average.transition or f"{value.temperature_K:g} K"
         lines = [f"{start}{name}   {text}   {state}"]

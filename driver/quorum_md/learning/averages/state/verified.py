@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import InitVar, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -14,10 +14,8 @@ from ....averages.verdict import worst
 from ....base.reasons import (
     OF_MEMBERS,
     OF_REFERENCE,
-    Sentences,
+    Reason,
     WithReasons,
-    full_reasons,
-    kind_of,
     without_advice,
 )
 from ....migrations.stored_reasons import with_reasons
@@ -55,8 +53,7 @@ class Correction(WithReasons):
     single_point_error: float
     run_error: float  # of the small run, of the orders that are left out, and of the size
     verdict: str = "ok"
-    reasons: list[str] = field(default_factory=list)
-    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
+    reason_details: list[Reason] = field(default_factory=list)
 
 
 @dataclass
@@ -79,11 +76,9 @@ class Record:
         ]
 
     @property
-    def doubts_on_reference(self) -> list[str]:
+    def doubts_on_reference(self) -> list[Reason]:
         """The reasons against the settings of DFT, which no further round answers."""
-        return [
-            x for own in self.corrections for x in full_reasons(own) if kind_of(x) in OF_REFERENCE
-        ]
+        return [x for own in self.corrections for x in own.reason_details if x.kind in OF_REFERENCE]
 
     def of(self, value: Result, temperature_K: float) -> DftValue | None:
         """A value of the round at the level of DFT; None if it is not verified."""
@@ -105,11 +100,9 @@ class DftValue(NamedTuple):
         return math.hypot(self.of_model.sampling_error, self.correction.run_error)
 
     @property
-    def doubts_on_run(self) -> list[str]:
+    def doubts_on_run(self) -> list[Reason]:
         """Reasons against the run itself. Those against the model error no longer count."""
-        return [
-            reason for reason in full_reasons(self.of_model) if kind_of(reason) not in OF_MEMBERS
-        ]
+        return [reason for reason in self.of_model.reason_details if reason.kind not in OF_MEMBERS]
 
     @property
     def verdict(self) -> str:
@@ -143,7 +136,7 @@ class DftValue(NamedTuple):
             model_error_noise=math.nan,
             members=np.empty(0),
             verdict=self.verdict,
-            reasons=without_advice(full_reasons(own) + self.doubts_on_run),
+            reason_details=without_advice(own.reason_details + self.doubts_on_run),
             origin=replace(value.origin, models={}, potentials=("DFT",)),
             single_point_error=own.single_point_error,
             run_error=self.run_error,
