@@ -127,7 +127,7 @@ def tables_of(kind: type) -> dict[str, dict[str, tuple[type, Field[Any]]]]:
 
 def spellings_of(kind: type) -> Spellings:
     """The common spellings of a run file; phases.toml has no others."""
-    return getattr(kind, "_SPELLINGS", Spellings({}))
+    return getattr(kind, "SPELLINGS", Spellings({}))
 
 
 def run_file(title: str, kind: type) -> str:

@@ -18,14 +18,13 @@ from ase import Atoms
 from .base.checks import expect
 from .base.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
 from .base.outputs import OutputFile
-from .base.run_file import check_all_keys, has_teacher
+from .base.run_file import has_teacher
 from .base.tables import PathLike
 from .diagram import Diagram
 from .errors import QuorumError, UnfinishedError, warn
 from .lammps.cells import PHASE_NAME, sites_of
 from .lammps.process import first_error
 from .learning.common.loop import LOCK, build_plugin
-from .learning.diagrams.input import DiagramInput
 from .learning.diagrams.report import make_diagram
 from .learning.diagrams.start import run_loop
 from .learning.diagrams.template import make_lattice_phases
@@ -39,7 +38,7 @@ from .phases.execution.ranks import describe_idle_cores
 from .phases.fit.fitted_diagram import read_fitted_diagram
 from .phases.search.by_potential import prepare_search
 from .phases.search.search import read_finished_search
-from .phases.system.input import PhasesInput, PhaseTable, Ranks, read_phases, read_ranks
+from .phases.system.input import PhaseTable, Ranks, read_phases, read_ranks
 
 # --------------------------------------------------------------------------------------------------
 # The run file that stands for the arguments of `phase_diagram`.
@@ -343,7 +342,6 @@ def _search(tables: Tables, folder: Path, ranks: Ranks | None, tell: Tell) -> di
 
 def _run_file(path: str, ranks: Ranks | None, tell: Tell) -> Diagram:
     has_reference = has_teacher(path)
-    check_all_keys(path, DiagramInput if has_reference else PhasesInput)
     diagram = _run_with_reference(path, tell) if has_reference else _run_model(path, ranks, tell)
     for sentence in diagram.shortfalls:
         warn(f"{path}: {sentence}")

@@ -7,6 +7,7 @@ wrong.
 import bz2
 import codecs
 import gzip
+import io
 import lzma
 import os
 import threading
@@ -17,10 +18,12 @@ import pytest
 from ase import Atoms
 from ase.build import bulk
 from ase.io import write
+from xopen import xopen
 
 import ipi_like
 import lammps_like
 from observable_forms import dump_text, ipi_text
+from quorum_md.base.text import read_text
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.exchange.input import read_remd
 from quorum_md.magnetism import read_couplings
@@ -186,6 +189,13 @@ def recoded(encoding, mark=b""):
     return lambda data: mark + data.decode().encode(encoding)
 
 
+def compress_zstd(data):
+    packed = io.BytesIO()
+    with xopen(packed, "wb", threads=0, format="zst") as stream:
+        stream.write(data)
+    return packed.getvalue()
+
+
 FORMS = {
     "byte-order mark": lambda data: codecs.BOM_UTF8 + data,
     "UTF-16 with its mark": recoded("utf-16"),
@@ -195,11 +205,12 @@ FORMS = {
     "gzip": gzip.compress,
     "xz": lzma.compress,
     "bzip2": bz2.compress,
+    "zstd": compress_zstd,
     "mark and gzip": lambda data: gzip.compress(codecs.BOM_UTF8 + data),
     "blank lines at the end": lambda data: data + b"\n \n",
     "blanks at line ends": lambda data: data.replace(b"\n", b" \n"),
 }
-SUFFIXES = {"gzip": ".gz", "xz": ".xz", "bzip2": ".bz2", "mark and gzip": ".gz"}
+SUFFIXES = {"gzip": ".gz", "xz": ".xz", "bzip2": ".bz2", "zstd": ".zst", "mark and gzip": ".gz"}
 # an error is right if the program that the file is for refuses this form too
 REFUSED = {
     ("PLUMED input", form): "is not plain text; unpack it, or save it as UTF-8"
@@ -285,3 +296,19 @@ def test_what_comes_out_of_a_pipe(tmp_path):
     same(structures(pipe), structures(path))
     writer.join()
     same(positions(pipe), positions(path))
+
+
+@pytest.mark.parametrize("form", ["gzip", "xz", "zstd"])
+def test_a_truncated_archive_gives_its_beginning(tmp_path, form):
+    """A killed run leaves such a file."""
+    text = "".join(f"{x}\n" for x in np.random.default_rng(0).random(100_000))
+    packed = FORMS[form](text.encode())
+    (tmp_path / "log").write_bytes(packed[: len(packed) // 2])
+    found = read_text(tmp_path / "log", "a log")
+    assert text.startswith(found) and len(found) > 0.4 * len(text)
+
+
+def test_the_content_decides_on_the_compression(tmp_path):
+    """A browser may unpack a download, and keep its name."""
+    (tmp_path / "plain.gz").write_text("1 2\n")
+    assert read_text(tmp_path / "plain.gz", "a table") == "1 2\n"

@@ -92,7 +92,7 @@ def test_both_spellings_give_the_same_settings(command):
 def test_templates_show_the_common_spellings_only(path):
     command = command_of(str(path))
     assert "state" in tomllib.loads(path.read_text("utf-8"))
-    former = [*read(command).settings._SPELLINGS.moved.values()] if command in READERS else []
+    former = [*read(command).settings.SPELLINGS.moved.values()] if command in READERS else []
     table = ""
     for title, key in re.findall(r"(?m)^(?:# )?(?:\[(\w+)|(\w+) =)", path.read_text("utf-8")):
         table = title or table

@@ -1,7 +1,6 @@
 """Results in JSON: write those of `averages_of`, and read those of any command."""
 
 import math
-import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,7 @@ from ..averages.reweighting import Reweighted
 from ..base.files import from_json
 from ..base.reasons import Reason
 from ..base.tables import PathLike
-from ..base.text import read_text
+from ..base.text import COMPRESSION_SUFFIX, read_text
 from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError, warn
 from ..migrations.stored_reasons import with_reasons
@@ -152,7 +151,7 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
 
 def is_report(path: PathLike) -> bool:
     """True for the name of a JSON file, also of a packed one."""
-    return re.search(r"\.json(\.(gz|xz|bz2))?$", str(path), flags=re.I) is not None
+    return COMPRESSION_SUFFIX.sub("", str(path).lower()).endswith(".json")
 
 
 def read_report(

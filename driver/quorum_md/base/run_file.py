@@ -1,13 +1,14 @@
 """Read TOML input into dataclasses, one for each table.
 
 An unknown or missing key and a value of another type is a `QuorumError` with file, table and key.
+It has a line for each wrong key. `schema` has the validation.
 """
 
 import dataclasses
 import re
 import tomllib
 import typing
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -15,15 +16,11 @@ from ..errors import QuorumError, warn
 from .reasons import Problem, Reason, problem_in
 from .spellings import (
     Key,
-    keys_of_tables,
-    kind_of_named_tables,
     layout_of,
     name_of,
-    named_tables,
-    no_such_key,
 )
 from .text import read_text
-from .values import check_commas, convert, meant, unit_of
+from .values import check_commas, meant, unit_of
 
 T = TypeVar("T")
 _OF_LEARN = "average", "structure"  # tables that only a learn.toml has beside [dft]
@@ -39,8 +36,6 @@ _PARTS = re.compile(
 
 class TableError(QuorumError):
     """An error that names its run file and table already, as the subject of its message."""
-
-    keys: tuple[str, ...] = ()  # the tables that lead to the wrong key, and that key
 
 
 @dataclasses.dataclass(frozen=True)
@@ -85,9 +80,7 @@ def _error(where: str, names: Mapping[Key, Key], table: str, text: str | Reason)
     """An error that names its table and key as the file has them."""
     problem = problem_in(text)
     place = name_of(names, table, problem.subject) if table else (problem.subject,)
-    error = TableError(problem.about(": ".join(filter(None, [where, *place]))))
-    error.keys = tuple(filter(None, [table, problem.subject]))
-    return error
+    return TableError(problem.about(": ".join(filter(None, [where, *place]))))
 
 
 def _parsed(text: str) -> dict[str, Any]:
@@ -179,46 +172,8 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
     """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
     text, content = read(path)
     _check_lists(path, text.translate(_PLAIN), kind)
-    settings, names = _with_names(path, kind, content)
+    settings, names = _validate(path, kind, content)
     return InputFile(path, settings, Path(path).absolute().parent, names)
-
-
-def check_all_keys(path: str, kind: type) -> None:
-    """Raise `QuorumError` with a line for each wrong key, if a run file has several.
-
-    Each wrong key is removed in turn. An error that may follow from a removal is not reported.
-    """
-    content = read(path)[1]
-    errors: list[str] = []
-    for name in [*content]:
-        # alone, so that a table which cannot be built does not hide the next ones
-        part = {name: content[name]}
-        edited: set[tuple[str, ...]] = set()
-        while part:
-            try:
-                _built(path, {}, "", kind, part)
-                break
-            except QuorumError as error:
-                keys = getattr(error, "keys", ())
-                is_given = _remove_key(part, keys)
-                if is_given or (len(keys) > 1 and keys[:-1] not in edited):
-                    errors.append(str(error))
-                edited.add(keys[:-1])
-                if not (is_given or _remove_key(part, keys[:-1])):
-                    break
-    if len(errors) > 1:
-        raise QuorumError("\n  ".join([f"{path}: has {len(errors)} wrong keys:", *errors]))
-
-
-def _remove_key(content: Any, keys: Sequence[str]) -> bool:
-    """Remove the entry of nested tables that `keys` lead to; returns whether it was there."""
-    if not keys or not isinstance(content, dict):
-        return False
-    written = next((x for x in content if x == keys[0] or meant(x, keys[:1])), None)
-    if written is not None and len(keys) == 1:
-        del content[written]
-        return True
-    return written is not None and _remove_key(content[written], keys[1:])
 
 
 def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
@@ -226,78 +181,30 @@ def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
 
     Raises QuorumError for unknown or missing keys, and values of another type.
     """
-    return _with_names(where, kind, content)[0]
+    return _validate(where, kind, content)[0]
 
 
-def _with_names(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T, dict[Key, Key]]:
+def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T, dict[Key, Key]]:
     """As `from_table`, and the names that the content has for the keys of the dataclass."""
-    if not hasattr(kind, "_SPELLINGS"):
-        return _built(where, {}, "", kind, content), {}
-    layout = layout_of(where, kind, content)
-    return _built(where, layout.names, "", kind, layout.tables), layout.names
+    from .schema import MISSING_TABLE, validate  # pydantic takes a tenth of a second to import
 
-
-def _expand_entries(where: str, kind: type, content: Any) -> Any:
-    """Return named tables with their short forms written out, if their dataclass has such."""
-    if not (hasattr(kind, "_expand") and isinstance(content, dict)):
-        return content
-    try:
-        return {name: kind._expand(name, entry) for name, entry in content.items()}
-    except QuorumError as error:
-        raise QuorumError(f"{where}: {error}") from None
-
-
-def _built(
-    where: str,
-    names: Mapping[Key, Key],
-    table: str,
-    kind: type[T],
-    content: Mapping[str, Any],
-    whole: type | None = None,
-) -> T:
-    """The dataclass of one table of the dataclass `whole`, or of all tables if `table` is ""."""
-    whole = whole or kind
-
-    def error(key: str, text: str) -> QuorumError:
-        return _error(where, names, table, Problem(text, subject=key))
-
-    fields = {f.name: f for f in dataclasses.fields(typing.cast(Any, kind))}
-    hints = typing.get_type_hints(kind, include_extras=True)
-    arguments: dict[str, Any] = {}
-    for written, value in content.items():
-        key = meant(written, fields)
-        if key is None:
-            raise error(written, no_such_key(written, fields, keys_of_tables(whole)))
-        if key in arguments:
-            raise error(written, f"{key} is there twice; remove one")
-        if dataclasses.is_dataclass(hints[key]):
-            if not isinstance(value, dict):
-                raise error(key, f"got {value!r}, expected a table [{key}]")
-            arguments[key] = _built(where, names, key, typing.cast(type, hints[key]), value, whole)
-        elif inner := kind_of_named_tables(hints[key]):
-            title = f"{where}: [{key}]"
-            entries = named_tables(title, _expand_entries(title, inner, value)).items()
-            arguments[key] = {}
-            for name, entry in entries:
-                try:
-                    arguments[key][name] = _built(f"{title}: {name}", {}, "", inner, entry, whole)
-                except TableError as found:
-                    found.keys = (key, name, *found.keys)
-                    raise
-        elif isinstance(fields[key].default, float) and str(value) == str(fields[key].default):
-            arguments[key] = fields[key].default  # which may be infinite
+    names: dict[Key, Key] = {}
+    if hasattr(kind, "SPELLINGS"):
+        layout = layout_of(where, kind, content)
+        content = layout.tables
+        names = layout.names
+    settings, mistakes = validate(kind, content)
+    errors = []
+    for tables, problem in mistakes:
+        if problem.fact == MISSING_TABLE:
+            problem = problem.about(name_of(names, problem.subject)[0].strip("[]"))
+        if len(tables) > 1:  # an entry of a table such as [phases]
+            errors.append(_error(f"{where}: [{tables[0]}]: {tables[1]}", {}, "", problem))
         else:
-            try:
-                arguments[key] = convert(hints[key], value, unit_of(key))
-            except QuorumError as found:
-                raise error(key, str(found)) from None
-    for name, field in fields.items():
-        if name in arguments or not field.default is field.default_factory is dataclasses.MISSING:
-            continue
-        if dataclasses.is_dataclass(hints[name]) or kind_of_named_tables(hints[name]):
-            raise error(name_of(names, name)[0].strip("[]"), "this table is missing; add it")
-        raise error(name, "this key is missing; add it")
-    try:
-        return kind(**arguments)
-    except QuorumError as found:  # from __post_init__, begins with the key
-        raise _error(where, names, table, problem_in(found)) from found
+            errors.append(_error(where, names, "".join(tables), problem))
+    if len(errors) > 1:
+        lines = [f"{where}: has {len(errors)} wrong keys:", *map(str, errors)]
+        raise TableError("\n  ".join(lines))
+    if errors:
+        raise errors[0]
+    return settings, names

@@ -1,6 +1,6 @@
 """The spellings of phases.toml in the other run files, whose dataclasses keep their layout.
 
-A dataclass with the attribute `_SPELLINGS` says where each of the common keys belongs in it. A file
+A dataclass with the attribute `SPELLINGS` says where each of the common keys belongs in it. A file
 may mix both spellings, and an error names a key as the file has it.
 """
 
@@ -64,14 +64,14 @@ class Layout:
 
     def places_of(self, table: str) -> dict[str, Key]:
         """The keys that a table of the file may have, each with its place."""
-        moved = self.kind._SPELLINGS.moved
+        moved = self.kind.SPELLINGS.moved
         own, _ = moved.get((table, ""), (table, ""))
         common = {key: place for (name, key), place in moved.items() if name == table and key}
         return self.keys_of(own) | common
 
     def current_tables(self) -> dict[str, list[str]]:
         """The keys of each table, without those that have a common spelling elsewhere."""
-        moved = self.kind._SPELLINGS.moved
+        moved = self.kind.SPELLINGS.moved
         names = [*(table for table, _ in moved), *(x.name for x in fields(self.kind))]
         return {
             name: [
@@ -125,20 +125,20 @@ def name_of(names: Mapping[Key, Key], table: str, key: str = "") -> Key:
     return names.get((table, key)) or (names.get((table, ""), (f"[{table}]",))[0], key)
 
 
-def named_tables(where: str, content: Any) -> Tables:
+def named_tables(content: Any) -> Tables:
     """The entries of a table such as [phases]; raises `QuorumError` unless each is a table."""
     tables: Iterable[Any] = (
         content.items() if isinstance(content, dict) else [("its content", content)]
     )
     for name, table in tables:
         if not isinstance(table, dict):
-            raise QuorumError(f"{where}: {name}: got {table!r}, expected NAME = {{ key = … }}")
+            raise QuorumError(f"{name}: got {table!r}, expected NAME = {{ key = … }}")
     return dict(tables)
 
 
 def layout_of(path: str, kind: Any, content: Mapping[str, Any]) -> Layout:
     """Sort the content of a run file into the tables of `kind`; raises `QuorumError`."""
-    (moved, of_phases), layout = kind._SPELLINGS, Layout(path, kind)
+    (moved, of_phases), layout = kind.SPELLINGS, Layout(path, kind)
     layout.names = {own: (f"[{table}]", key) for (table, key), own in moved.items()}
     known = [*(table for table, _ in moved), *(x.name for x in fields(kind))]
     for written, keys in content.items():
@@ -146,7 +146,11 @@ def layout_of(path: str, kind: Any, content: Mapping[str, Any]) -> Layout:
             current = layout.current_tables()
             raise QuorumError(f"{path}: {written}: {no_such_key(written, current, current)}")
         if table == "phases":
-            of_phases(layout, named_tables(f"{path}: [phases]", keys))
+            try:
+                phases = named_tables(keys)
+            except QuorumError as error:
+                raise QuorumError(f"{path}: [phases]: {error}") from None
+            of_phases(layout, phases)
             continue
         if not isinstance(keys, dict):
             raise QuorumError(f"{path}: {table}: got {keys!r}, expected a table [{table}]")

@@ -1,41 +1,31 @@
 """Read text files in any common encoding or compression, and print text on any terminal.
 
-Every reader opens its file here. A file may be compressed (gzip, xz, bzip2), begin with a
-byte-order mark, be in UTF-16, and have the line ends of any system. Bytes that are not valid UTF-8
-are read as Latin-1: they occur only in comments and names.
+Every reader opens its file here. xopen decompresses it, and the standard library tells UTF-8 from
+UTF-16 and translates line ends. Bytes that are not valid UTF-8 are read as Latin-1.
 """
 
-import bz2
 import codecs
-import gzip
 import io
-import lzma
+import json
 import os
 import re
 import shutil
 import stat
 import tempfile
 import unicodedata
-import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import lru_cache
 from typing import Any
 
+from xopen import xopen
+
 from ..errors import QuorumError
 
 PathLike = str | os.PathLike[str]
 
-_HEAD_BYTES = 1 << 12
-_PACKED: dict[bytes, Any] = {b"\x1f\x8b\x08": gzip.open, b"\xfd7zXZ": lzma.open, b"BZh": bz2.open}
-_ZSTANDARD = b"\x28\xb5\x2f\xfd"
-_MARKS = {  # the longer ones first: that of UTF-32 begins with that of UTF-16
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
+HEAD_BYTES = 1 << 12  # of a file, by which its kind is recognised
+COMPRESSION_SUFFIX = re.compile(r"(?<=.)\.(gz|xz|bz2|zst)$")
 # ASCII stand-ins for terminals that lack these characters; all others become "?"
 _PLAIN = {"±": "+-", "Å": "A", "…": "...", "−": "-", "–": "-", "³": "3", "×": "x", "µ": "u"}
 _PLAIN |= {"α": "alpha", "κ": "kappa", "Δ": "d", "μ": "mu", "σ": "sigma", "⁻": "-", "¹": "1"}
@@ -56,47 +46,36 @@ codecs.register_error(LATIN1, _as_latin1)
 codecs.register_error(PLAIN, _as_plain)
 
 
-def encoding_of(head: bytes) -> str | None:
-    """Encoding of a text from its first bytes; None if it is not a text.
+def is_text(head: bytes) -> bool:
+    """Return whether the first bytes of a file are text, and not binary data."""
+    return "\0" not in decode_head(head)
 
-    UTF-16 without a mark is recognised by its zeros, which no other text has.
-    """
-    for mark, name in _MARKS.items():
-        if head.startswith(mark):
-            return name
-    if 0 not in head:
-        return "utf-8"
-    even, odd = head[::2], head[1::2]
-    if len(head) > 3 and min(even.count(0), odd.count(0)) == 0:
-        fewest = 0.5 * len(odd)  # letters beyond Latin have no zeros
-        if odd.count(0) > fewest:
-            return "utf-16-le"
-        if even.count(0) > fewest:
-            return "utf-16-be"
-    return None
+
+def decode_head(head: bytes) -> str:
+    """Return the first bytes of a file as text."""
+    return head.decode(json.detect_encoding(head), "replace")
 
 
 class _Unpacked(io.RawIOBase):
     """The stream of a compressed file. A truncated file, as after a killed run, just ends."""
 
     def __init__(self, packed: Any, path: PathLike) -> None:
-        self._packed, self._path = packed, path
+        self._packed = packed
+        self._path = path
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
         try:
-            data = self._packed.read1(len(buffer))
+            return int(self._packed.readinto1(buffer))
         except EOFError:
             return 0
-        except (OSError, lzma.LZMAError, zlib.error) as error:
+        except Exception as error:  # each of the libraries behind xopen has errors of its own
             problem = f"cannot be unpacked ({error})"
             raise QuorumError(
                 f"{self._path}: {problem}; the file is damaged, compress it again"
             ) from error
-        buffer[: len(data)] = data
-        return len(data)
 
 
 @lru_cache(maxsize=8)
@@ -118,34 +97,29 @@ def open_bytes(path: PathLike, expected: str) -> Iterator[io.BufferedReader]:
             raw: Any = io.BufferedReader(io.BytesIO(_from_pipe(os.fspath(path), status.st_ino)))
         else:
             raw = open(path, "rb")
+            raw.raw.name = ""  # so that xopen goes by the content, whatever the suffix says
     except OSError as error:
         reason = error.strerror
         raise QuorumError(f"{path}: cannot be read ({reason}); expected {expected}") from error
-    with raw:
-        head = raw.peek(8)[:8]
-        if head.startswith(_ZSTANDARD):
-            raise QuorumError(f"{path}: is compressed by zstd; decompress it first (unzstd {path})")
-        opener = next((x for magic, x in _PACKED.items() if head.startswith(magic)), None)
-        if opener is None:
-            yield raw
-            return
-        with opener(raw, "rb") as packed:
-            yield io.BufferedReader(_Unpacked(packed, path), 1 << 16)
+    with raw, xopen(raw, "rb", threads=0) as stream:
+        yield raw if stream is raw else io.BufferedReader(_Unpacked(stream, path), 1 << 16)
+
+
+def read_head(path: PathLike, expected: str) -> bytes:
+    """Return the first bytes of a decompressed file; raises `QuorumError` as `open_bytes`."""
+    with open_bytes(path, expected) as stream:
+        return stream.read(HEAD_BYTES)
 
 
 @contextmanager
 def open_text(path: PathLike, expected: str) -> Iterator[io.TextIOWrapper]:
     r"""Open a file as text with \n line ends; raises `QuorumError` if it is not readable text."""
     with open_bytes(path, expected) as stream:
-        encoding = encoding_of(stream.peek(_HEAD_BYTES)[:_HEAD_BYTES])
-        if encoding is None:
+        head = stream.peek(HEAD_BYTES)[:HEAD_BYTES]
+        if not is_text(head):
             raise QuorumError(f"{path}: is not text; expected {expected}")
-        errors = LATIN1 if "utf-8" in encoding else "strict"
-        try:
-            with io.TextIOWrapper(stream, encoding, errors) as text:
-                yield text
-        except UnicodeError as error:
-            raise QuorumError(f"{path}: is not text; expected {expected}") from error
+        with io.TextIOWrapper(stream, json.detect_encoding(head), LATIN1) as text:
+            yield text
 
 
 def read_text(path: PathLike, expected: str) -> str:
@@ -164,23 +138,22 @@ def lines_of(path: PathLike, expected: str) -> Iterator[str]:
 def plain_file(path: PathLike, recode: bool = False) -> Iterator[str]:
     """Yield the path of a decompressed ASCII copy of a file, for the readers of other packages.
 
-    Other characters occur only in comments, and are replaced. A file that begins as plain text is
-    not copied, unless `recode` is set.
+    Other characters occur only in comments, and are replaced. An uncompressed file is not copied
+    if it is binary or UTF-8, unless `recode` is set.
     """
     with open_bytes(path, "a file of structures") as stream:
-        head, packed = stream.peek(_HEAD_BYTES)[:_HEAD_BYTES], isinstance(stream.raw, _Unpacked)
-        encoding = encoding_of(head)
-        old_mac = b"\r" in head and b"\n" not in head
-        if not packed and not recode and encoding in (None, "utf-8") and not old_mac:
+        head = stream.peek(HEAD_BYTES)[:HEAD_BYTES]
+        is_readable = not is_text(head) or json.detect_encoding(head) == "utf-8"
+        if is_readable and not recode and not isinstance(stream.raw, _Unpacked):
             yield os.fspath(path)
             return
-        name = re.sub(r"(?<=.)\.(gz|xz|bz2)$", "", os.path.basename(path))
+        name = COMPRESSION_SUFFIX.sub("", os.path.basename(path))
         with tempfile.TemporaryDirectory() as folder, open(f"{folder}/{name}", "wb") as copy:
-            if encoding is None:
-                shutil.copyfileobj(stream, copy)
+            if is_text(head):
+                lines = lines_of(path, "a file of structures")
+                copy.writelines(line.encode("ascii", PLAIN) for line in lines)
             else:
-                with open_text(path, "a file of structures") as text:
-                    copy.writelines(line.encode("ascii", PLAIN) for line in text)
+                shutil.copyfileobj(stream, copy)
             copy.flush()
             yield copy.name
 

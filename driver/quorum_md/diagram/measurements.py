@@ -60,7 +60,7 @@ class MeasuredTable:
         expect(0 <= self.fraction < 1, "fraction", self.fraction, "a mole fraction from 0 to 1")
 
     @staticmethod
-    def _expand(name: str, value: Any) -> Any:
+    def expand(name: str, value: Any) -> Any:
         """Return the keys that a short entry stands for."""
         if isinstance(value, Mapping):
             return value
@@ -77,7 +77,7 @@ def make_tables(entries: Mapping[str, Any]) -> dict[str, MeasuredTable]:
     hints = get_type_hints(MeasuredTable)
     tables = {}
     for name, entry in entries.items():
-        given = MeasuredTable._expand(name, entry)
+        given = MeasuredTable.expand(name, entry)
         for key in given.keys() - hints.keys():
             raise QuorumError(f"{name}: {key}: there is no such key; {nearest(key, hints)}")
         try:

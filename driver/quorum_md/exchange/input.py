@@ -202,7 +202,7 @@ class RemdInput:
     checkpoint: Checkpoints = field(default_factory=Checkpoints)
     potential: _PotentialTable = field(default_factory=_PotentialTable)
 
-    _SPELLINGS = Spellings(
+    SPELLINGS = Spellings(
         {
             ("state", ""): ("states", ""),
             ("potential", "elements"): ("lammps", "elements"),

@@ -353,7 +353,7 @@ class PinInput:
     liquid: Liquid = field(default_factory=Liquid)
     output: PinOutput = field(default_factory=PinOutput)
 
-    _SPELLINGS = Spellings(
+    SPELLINGS = Spellings(
         {
             ("phases", ""): ("crystal", ""),
             ("run", "atoms"): ("box", "atoms"),

@@ -14,7 +14,7 @@ import numpy as np
 
 from ..base import tables
 from ..base.tables import PathLike
-from ..base.text import encoding_of, open_bytes, open_text
+from ..base.text import COMPRESSION_SUFFIX, is_text, open_text, read_head
 from ..errors import QuorumError, few
 from . import extxyz, ipi, lammps
 from .extxyz import MEMBERS
@@ -54,13 +54,12 @@ class Request:
 def kind_of(path: PathLike) -> str:
     """Kind of a file: "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI" or
     "unknown". Raises `QuorumError` if it cannot be read."""
-    name = re.sub(r"\.(gz|xz|bz2)$", "", Path(path).name)
+    name = COMPRESSION_SUFFIX.sub("", Path(path).name)
     by_name = name.startswith("log.") or name.endswith((".log", ".lammps"))
-    with open_bytes(path, "the output of a run") as file:
-        head = file.peek(1 << 12)
+    head = read_head(path, "the output of a run")
     if head.startswith(b"\x89HDF\r\n\x1a\n"):
         return "record"
-    if encoding_of(head) is None and not by_name:
+    if not is_text(head) and not by_name:
         return "unknown"
     with open_text(path, "a log, i-PI properties, a record or extended XYZ") as lines:
         text = lines.read(1 << 20)
@@ -207,7 +206,7 @@ def find_run() -> str:
     files = dict.fromkeys(file for name in _LIKELY for file in sorted(Path().glob(name)))
     runs = [str(file) for file in files if file.is_file() and _is_run(file)]
     # the main log of `temper` stands for log.lammps.0, log.lammps.1, …, and a file for its copy
-    plain = {re.sub(r"\.(gz|xz|bz2)$", "", run): run for run in sorted(runs, reverse=True)}
+    plain = {COMPRESSION_SUFFIX.sub("", run): run for run in sorted(runs, reverse=True)}
     runs = sorted(run for name, run in plain.items() if name.rpartition(".")[0] not in plain)
     if len(runs) == 1:
         return runs[0]

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..base.arrays import Integers
+from ..base.text import COMPRESSION_SUFFIX
 from ..errors import QuorumError, few, warn
 from ..migrations.pickles import Restorable
 from ..structures.scan import frame_format, scan
@@ -121,7 +122,7 @@ def find_names(path: str, files: Iterable[str]) -> list[str]:
 
 def split_path(path: str) -> list[str]:
     """The folders and the name of a file, without the ending of a compression."""
-    return [part for part in Path(re.sub(r"\.(gz|xz|bz2)$", "", path)).parts if part != ".."]
+    return [part for part in Path(COMPRESSION_SUFFIX.sub("", path)).parts if part != ".."]
 
 
 def list_steps(path: str) -> list[int]:

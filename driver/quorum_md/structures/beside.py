@@ -16,13 +16,13 @@ from typing import NamedTuple
 from ..base.checks import ATOM_TYPES
 from ..base.elements import atomic_number, element_of_mass
 from ..base.lammps_words import commands_of, covers, words_of
-from ..base.text import open_text
+from ..base.text import COMPRESSION_SUFFIX, open_text
 from ..errors import QuorumError
 from ..migrations.moved_modules import find_moved_name
 from .foreign import types_and_masses, types_of_data
 from .masses import Masses
 
-_NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2)?")
+_NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2|\.zst)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
 _SETS_MASSES = re.compile(r"(m?eam|adp|eim|bop)\b")  # pair styles, from their files
 _Commands = Sequence[Sequence[str]]
@@ -113,7 +113,7 @@ def _writes(words: Sequence[str], name: str, with_variables: bool = True) -> boo
     place = {"dump": 5, "write_dump": 3}.get(words[0], len(words))
     file = Path("".join(words[place : place + 1])).name
     pattern = re.sub(r"\$\{.*?\}|\$\(.*?\)|\$\w", "*", file) if with_variables else file
-    plain = re.sub(r"\.(gz|xz|bz2)$", "", name)
+    plain = COMPRESSION_SUFFIX.sub("", name)
     return bool(file) and (fnmatch(name, pattern) or fnmatch(plain, pattern))
 
 

@@ -176,7 +176,8 @@ def _read(
             return [_read_data(plain, path, elements, units)]
         kind = filetype(plain)
         if kind == "cif":
-            return read_cif(plain, path)
+            with plain_file(path, recode=True) as text:  # ASE reads a CIF as bytes
+                return read_cif(text, path)
         if kind == "proteindatabank":
             return read_pdb(path)
         if kind in ("db", "json", "aselmdb") and plain.endswith(f".{kind}"):

@@ -9,7 +9,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
-from ..base.text import PathLike, encoding_of, lines_of, open_bytes
+from ..base.text import PathLike, decode_head, lines_of, read_head
 from ..errors import QuorumError
 from .dft_outputs import is_cp2k_folder
 from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown
@@ -17,7 +17,6 @@ from .training_sets import dpdata_format
 
 REPAIR = "the file is damaged there, repair or cut it"
 _CUT_SHORT = "the last frame is cut short and was left out"
-_HEAD_BYTES = 1 << 16
 _OF_VASP = re.compile(r"POSCAR|CONTCAR|XDATCAR")  # files whose first line may be a number
 
 
@@ -33,16 +32,13 @@ def frame_format(path: PathLike) -> str:
     """Format of a file for `scan`: "xyz", or "dump" for LAMMPS; "" for others, which ASE reads."""
     if dpdata_format(path) or is_cp2k_folder(path):
         return ""
-    with open_bytes(path, "a file of structures") as stream:
-        head = stream.peek(_HEAD_BYTES)[:_HEAD_BYTES]
+    head = read_head(path, "a file of structures")
     if not head.strip():
         raise QuorumError(f"{path}: is empty; expected structures")
-    encoding = encoding_of(head)
     if _OF_VASP.search(Path(path).name):
         return ""
     # a full disk may leave zeros, which `scan` refuses; ASE would read them
-    text = head.decode(encoding or "latin-1", "replace").replace("\x00", "")
-    lines = text.lstrip("\ufeff \t\r\n").splitlines()
+    lines = decode_head(head.lstrip(b"\0")).replace("\0", "").lstrip().splitlines()
     if not lines:
         raise QuorumError(f"{path}: begins with nothing but blanks or zeros; {REPAIR}")
     first = lines[0].strip()

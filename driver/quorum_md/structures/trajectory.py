@@ -22,6 +22,7 @@ from ..base.arrays import Array, Integers
 from ..base.elements import element_of_mass, ipi_isotopes_Da, spelled
 from ..base.remedies import Remedy
 from ..base.tables import PathLike, in_order
+from ..base.text import COMPRESSION_SUFFIX
 from ..errors import QuorumError, progress, warn
 from .beside import DumpFacts, search_folder
 from .dft_outputs import has_result
@@ -164,7 +165,7 @@ class Trajectory:
             return
         reader = FrameReader(self, self.first_frames.elements if self.first_frames else ())
         n_all = sum(os.path.getsize(x.path) for x in self.parts or [self])
-        total = None if self.path.endswith((".gz", ".xz", ".bz2")) else n_all
+        total = None if COMPRESSION_SUFFIX.search(self.path) else n_all
         raw, n_bytes = list[RawFrame](), 0
         try:
             with progress(total, self.path, "B") as bar:

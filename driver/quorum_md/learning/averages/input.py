@@ -246,7 +246,7 @@ class LearnInput:
     output: LearnOutput = field(default_factory=LearnOutput)
     transition: _TransitionTable = field(default_factory=_TransitionTable)
 
-    _SPELLINGS = Spellings(
+    SPELLINGS = Spellings(
         {
             ("phases", ""): ("structure", ""),
             ("state", "temperatures_K"): ("average", "temperatures_K"),

@@ -15,7 +15,6 @@ from ase import Atoms
 from ...base.checks import duration_words
 from ...base.files import CONTINUE, STOPPED, lock, writing
 from ...base.reasons import Sentence
-from ...base.run_file import check_all_keys
 from ...base.text_table import aligned
 from ...diagram import Diagram
 from ...diagram.experiment import list_missed_targets
@@ -48,7 +47,7 @@ from ..common.loop import LOCK, PERSON, describe_activity, is_active, model_of
 from ..common.tables import describe_coverage, make_reference
 from .crystals import read_file_moments
 from .exploration import ExploredLoop, adopt_folder, describe_adoption, make_loop
-from .input import DiagramFile, DiagramInput, check_named_crystals, read_diagram, read_search
+from .input import DiagramFile, check_named_crystals, read_diagram, read_search
 from .loop import DiagramLoop
 from .start import check_codes, check_programs
 from .state import check_same_dft
@@ -139,7 +138,6 @@ def opened(path: str) -> DiagramLoop:
 
 def check(path: str, tell: Tell, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
-    check_all_keys(path, DiagramInput)
     file = read_diagram(path)
     code = _check_input(file, tell)
     try:

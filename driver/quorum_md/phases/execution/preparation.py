@@ -13,7 +13,6 @@ from typing import Any
 from ...base.checks import duration_s
 from ...base.files import Stop
 from ...base.rank_groups import split_alone
-from ...base.run_file import check_all_keys
 from ...base.team import Team
 from ...lammps.potential import ForceField
 from ..blocks.store import Store
@@ -27,7 +26,7 @@ from ..search.by_potential import search_with_potential
 from ..search.search import add_found_phases, kept_search
 from ..system.choices import Choices, read_choices
 from ..system.facts import FACTS
-from ..system.input import PhasesFile, PhasesInput, Ranks, read_phases
+from ..system.input import PhasesFile, Ranks, read_phases
 from ..system.system import System, system_with
 from .cost import describe_cost, estimate_cost
 from .ranks import describe_needed_ranks
@@ -42,7 +41,6 @@ def describe_input(path: str, world: Any, ranks: Ranks | None = None) -> list[st
 
     `ranks` replaces those of its [run].
     """
-    check_all_keys(path, PhasesInput)
     file = read_phases(path)
     asked = world.size if world.size > 1 else ranks or file.settings.run.ranks
     needed_ranks = describe_needed_ranks(file, asked)

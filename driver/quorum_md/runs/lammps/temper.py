@@ -16,7 +16,7 @@ import numpy as np
 from ...base.arrays import Array
 from ...base.reasons import Kind, Reason
 from ...base.tables import PathLike, number
-from ...base.text import open_bytes
+from ...base.text import decode_head, read_head
 from ...errors import QuorumError
 from .. import departures as runs_departures
 from ..run import REPLICA, positive_temperature
@@ -118,8 +118,8 @@ def judge_exchanges(script: Script, commands: Sequence[Words]) -> Iterator[Reaso
 
 def is_main_log(path: PathLike) -> bool:
     """Return whether a file is the log in which `temper` lists the states of its replicas."""
-    with open_bytes(path, "the output of a run") as file:
-        return bool(re.search(rb"^Step\s+T0\s+T1\s", file.peek(1 << 12), re.MULTILINE))
+    head = decode_head(read_head(path, "the output of a run"))
+    return bool(re.search(r"^Step\s+T0\s+T1\s", head, re.MULTILINE))
 
 
 def _is_main_log(log: list[ThermoTable]) -> bool:
