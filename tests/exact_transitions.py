@@ -15,7 +15,8 @@ import lammps_like as like
 from quorum_md.averages.members import marked
 from quorum_md.base.tables import Column, Table
 from quorum_md.runs.assembly import assemble
-from quorum_md.runs.run import ColumnRoles, Run
+from quorum_md.runs.columns import ColumnRoles
+from quorum_md.runs.run import Run
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 
 ROLES = ColumnRoles("pe", "temp", "vol", ("q", "vol"), (), ("replica",), (), ())

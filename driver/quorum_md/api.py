@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import json
 import os
 import re
 import sys
@@ -12,13 +11,13 @@ from pathlib import Path
 from typing import Any, Literal
 
 import ase.io
-import numpy as np
 from ase import Atoms
 
 from .base.checks import expect
 from .base.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
 from .base.outputs import OutputFile
-from .base.run_file import has_teacher
+from .base.progress_log import listening, logger
+from .base.run_file import format_run_file, has_teacher
 from .base.tables import PathLike
 from .diagram import Diagram
 from .errors import QuorumError, UnfinishedError, warn
@@ -33,7 +32,7 @@ from .models.dft.inputs import MOMENTS
 from .models.dft.labeller import NeedsPerson, OtherSettings
 from .models.potential import find_model
 from .phases import analyse
-from .phases.execution.child import OUTPUT, entries_of, run_as_child
+from .phases.execution.child import OUTPUT, run_as_child
 from .phases.execution.ranks import describe_idle_cores
 from .phases.fit.fitted_diagram import read_fitted_diagram
 from .phases.search.by_potential import prepare_search
@@ -44,7 +43,7 @@ from .phases.system.input import PhaseTable, Ranks, read_phases, read_ranks
 # The run file that stands for the arguments of `phase_diagram`.
 
 Tables = dict[str, dict[str, Any]]  # of a run file, by title
-_HEADING = "# Written by quorum_md.phase_diagram, which replaces it with each call."
+_HEADING = "Written by quorum_md.phase_diagram, which replaces it with each call."
 _CELLS = "quorum_cells"  # folder of the crystals that were given as `Atoms`
 _PATH_KEYS = ("file", "files", "molecule", "model", "script", "results")
 
@@ -53,7 +52,7 @@ class _GeneratedRunFile(OutputFile):
     """A run file that no user has written."""
 
     holds = "a run file that phase_diagram wrote"
-    pattern = re.escape(_HEADING).encode()
+    pattern = re.escape(f"# {_HEADING}").encode()
 
 
 def merge_tables(given: Tables, settings: Any) -> Tables:
@@ -149,10 +148,7 @@ def _format_cell(name: str, atoms: Atoms) -> bytes:
 
 def write_run_file(path: Path, tables: Tables, files: Mapping[str, bytes]) -> None:
     """Write a run file, and beside it the `files` that it names. A user's own is not replaced."""
-    lines = [_HEADING]
-    for title, table in tables.items():
-        lines += ["", f"[{title}]", *_format_entries(table)]
-    _GeneratedRunFile(path).write("\n".join([*lines, ""]))
+    _GeneratedRunFile(path).write(format_run_file(_HEADING, tables))
     for name, content in files.items():
         place = path.parent / name
         with writing(place, CONTINUE):
@@ -160,30 +156,8 @@ def write_run_file(path: Path, tables: Tables, files: Mapping[str, bytes]) -> No
         write_atomically(place, content)
 
 
-def _format_entries(table: Mapping[str, Any]) -> list[str]:
-    return [f"{key} = {_format_value(key, value)}" for key, value in table.items()]
-
-
-def _format_value(key: str, value: Any) -> str:
-    """Return a value as TOML."""
-    if isinstance(value, np.ndarray | np.generic):
-        value = value.tolist()
-    if isinstance(value, PhaseTable | Mapping):
-        entries = entries_of(value) if isinstance(value, PhaseTable) else _format_entries(value)
-        return f"{{ {', '.join(entries)} }}"
-    if isinstance(value, list | tuple):
-        return f"[{', '.join(_format_value(key, x) for x in value)}]"
-    if isinstance(value, str | os.PathLike):
-        return json.dumps(os.fspath(value), ensure_ascii=False)
-    if not isinstance(value, int | float):
-        raise QuorumError(f"{key}: got {value!r:.40}, expected a number, a text, a path or a list")
-    return str(value).lower()
-
-
 # --------------------------------------------------------------------------------------------------
 # `quorum phases` as a Python function.
-
-Tell = Callable[[str], None]
 
 
 def _print_progress(text: str) -> None:
@@ -244,7 +218,6 @@ def phase_diagram(
         UnfinishedError: the time limit or the budget was reached first, or no result was found.
         QuorumError: bad input, a folder of other input, or calculations that keep failing.
     """
-    tell = tell or (lambda _: None)
     if ranks is not None:
         ranks = read_ranks("ranks", ranks)
     if run_file is not None:
@@ -256,7 +229,8 @@ def phase_diagram(
             raise QuorumError("run_file: takes no arguments but ranks and tell; put them into it")
         if ranks is not None and has_teacher(str(run_file)):
             raise QuorumError(f"ranks: {run_file} has [dft]; give ranks in its table [run]")
-        return _run_file(str(run_file), ranks, tell)
+        with listening(tell):
+            return _run_file(str(run_file), ranks)
     phase_tables, files = _list_phases(formula, structure, phases, melt)
     given: Tables = {
         "dft": {"calculator": None if calculator is None else f"{SCRIPT}:calculator"},
@@ -276,7 +250,8 @@ def phase_diagram(
         tables = merge_tables(tables, {"run": {"ranks": ranks}})
     if calculator is not None:
         files |= write_calculator(calculator)
-    return _run_tables(tables, files, Path(folder or "phase_diagram"), ranks, tell)
+    with listening(tell):
+        return _run_tables(tables, files, Path(folder or "phase_diagram"), ranks)
 
 
 def _list_phases(
@@ -299,20 +274,20 @@ def _list_phases(
 
 
 def _run_tables(
-    tables: Tables, files: Mapping[str, bytes], folder: Path, ranks: Ranks | None, tell: Tell
+    tables: Tables, files: Mapping[str, bytes], folder: Path, ranks: Ranks | None
 ) -> Diagram:
     """Write a run file into a folder, and run it."""
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)
     with lock(folder / LOCK):
         if "search" in tables and "dft" not in tables:
-            tables["phases"] = _search(tables, folder, ranks, tell) | tables.get("phases", {})
+            tables["phases"] = _search(tables, folder, ranks) | tables.get("phases", {})
             del tables["search"]
         paths = [folder / name for name in ("phases.toml", *files)]
         former = {path: path.read_bytes() for path in paths if path.is_file()}
         write_run_file(paths[0], tables, files)
         try:
-            return _run_file(str(paths[0]), ranks, tell)
+            return _run_file(str(paths[0]), ranks)
         except (UnfinishedError, NeedsPerson):
             raise
         except QuorumError as error:  # a refused call leaves the folder with its former input
@@ -326,7 +301,7 @@ def _run_tables(
             raise
 
 
-def _search(tables: Tables, folder: Path, ranks: Ranks | None, tell: Tell) -> dict[str, PhaseTable]:
+def _search(tables: Tables, folder: Path, ranks: Ranks | None) -> dict[str, PhaseTable]:
     """Find the crystals of a formula with a model or a script."""
     model = tables["potential"].get("model")
     search: Tables = {x: tables[x] for x in ("potential", "search", "state") if x in tables}
@@ -336,20 +311,20 @@ def _search(tables: Tables, folder: Path, ranks: Ranks | None, tell: Tell) -> di
     path = folder / "search.toml"
     write_run_file(path, search, {})
     ranks = ranks or read_ranks("ranks", tables.get("run", {}).get("ranks", 1))
-    _run_child(str(path), ranks, tell, only_searches=True)
+    _run_child(str(path), ranks, only_searches=True)
     return read_finished_search(str(path)).phases
 
 
-def _run_file(path: str, ranks: Ranks | None, tell: Tell) -> Diagram:
+def _run_file(path: str, ranks: Ranks | None) -> Diagram:
     has_reference = has_teacher(path)
-    diagram = _run_with_reference(path, tell) if has_reference else _run_model(path, ranks, tell)
+    diagram = _run_with_reference(path) if has_reference else _run_model(path, ranks)
     for sentence in diagram.shortfalls:
         warn(f"{path}: {sentence}")
     return diagram
 
 
-def _run_with_reference(path: str, tell: Tell) -> Diagram:
-    code, loop = run_loop(path, None, tell)
+def _run_with_reference(path: str) -> Diagram:
+    code, loop = run_loop(path, None)
     if loop is None:
         raise UnfinishedError(f"{path}: has stopped in the search for crystals; call again")
     verified = loop.result()
@@ -359,28 +334,28 @@ def _run_with_reference(path: str, tell: Tell) -> Diagram:
     return diagram
 
 
-def _run_child(path: str, ranks: Ranks | None, tell: Tell, only_searches: bool = False) -> int:
+def _run_child(path: str, ranks: Ranks | None, only_searches: bool = False) -> int:
     """Run a file with a potential, and return 0 or `STOPPED`; raises `QuorumError`."""
     file = read_phases(path)
     # both raise for bad input, and the second for a folder of other input
     source = prepare_search(file) if file.settings.search.formula else read_fitted_diagram(path)
     if source.potential.has_model:
-        build_plugin(tell)
+        build_plugin()
     if ranks is None and (sentence := describe_idle_cores(file)):
-        tell(sentence)
+        logger.info(sentence)
     output = file.folder.resolve() / OUTPUT
     with writing(output.parent, CONTINUE):
         output.parent.mkdir(parents=True, exist_ok=True)
-    tell(f"{'crystals' if only_searches else 'free energies'} of {path}")
-    code = run_as_child(Path(path), ranks, tell, output, only_searches)
+    logger.info(f"{'crystals' if only_searches else 'free energies'} of {path}")
+    code = run_as_child(Path(path), ranks, output, only_searches)
     if code not in (0, STOPPED):
         raise QuorumError(f"{output.parent}: {first_error(output)}")
     return code
 
 
-def _run_model(path: str, ranks: Ranks | None, tell: Tell) -> Diagram:
+def _run_model(path: str, ranks: Ranks | None) -> Diagram:
     """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
-    code = _run_child(path, ranks, tell)
+    code = _run_child(path, ranks)
     diagram = analyse(path)
     if code == STOPPED:
         raise UnfinishedError(f"{path}: was stopped before its end; call again to resume", diagram)

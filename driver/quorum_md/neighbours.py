@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .base.arrays import Array
+from .base.arrays import Array, Integers
 from .base.native import n_threads
 
 if TYPE_CHECKING:
@@ -137,3 +137,15 @@ class Neighbours:
                 if slot < self.KEPT:
                     self._kept[slot, number] = finder
             return finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, quantities)
+
+
+def find_pairs(atoms: Atoms, cutoff_A: float) -> tuple[Integers, Integers, Array]:
+    """Return both atoms and the distance in Å of each pair within a cutoff, shape (n_pairs,).
+
+    Each pair comes in both orders, and periodic images count.
+    """
+    finder = NeighborList(cutoff=cutoff_A, full_list=True, n_threads=1)
+    first, second, distances_A = finder.compute(
+        atoms.positions, periodic_box(atoms), atoms.pbc, "ijd"
+    )
+    return first, second, distances_A

@@ -38,7 +38,7 @@ from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.base.elements import mass_Da
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 
 
 class Alloy(NamedTuple):

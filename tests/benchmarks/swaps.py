@@ -43,7 +43,7 @@ from quorum_md.ipi.input import read_input
 from quorum_md.ipi.run import SamplingRun, check_input
 from quorum_md.lammps import plugin as lammps_plugin
 from quorum_md.models import load_potential
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 
 A_A, KELVIN, SEED = 3.24, 300.0, 5
 TARGET_GROWTH, TARGET_16000, TARGET_500, TARGET_RATE = 1.5, 100.0, 8.0, 1000.0

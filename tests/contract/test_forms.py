@@ -28,7 +28,8 @@ from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.exchange.input import read_remd
 from quorum_md.magnetism import read_couplings
 from quorum_md.order_parameters import open_variables
-from quorum_md.runs.ipi.files import read_committee, read_ipi_input, read_properties
+from quorum_md.runs.ipi.files import read_ipi_input
+from quorum_md.runs.ipi.outputs import read_committee, read_properties
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.structures.read import read_frames

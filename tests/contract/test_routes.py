@@ -14,7 +14,7 @@ from ipi_tools import direct, run_input, simulation
 from lammps_tools import run_lammps, write_data
 from quorum_md.cli import main
 from quorum_md.models import load_potential
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 from swap_tools import OURS, dynamics, remd, system
 from toy_models import LocalAlloy, export
 

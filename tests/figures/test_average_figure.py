@@ -10,8 +10,9 @@ from quorum_md.averages import bias_weights, known_weights
 from quorum_md.figures import save
 from quorum_md.figures.average import figure, label
 from quorum_md.observables import Axis
+from quorum_md.runs.columns import Observable
 from quorum_md.runs.read import Request, read_runs
-from quorum_md.runs.run import HEAT_CAPACITY, Observable
+from quorum_md.runs.run import HEAT_CAPACITY
 
 RUN = harmonic_run(4000)
 

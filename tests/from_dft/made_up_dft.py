@@ -21,7 +21,7 @@ from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample, ignore_deficits
 
 from quorum_md.cli import main
 from quorum_md.learning.common import fitter
-from quorum_md.learning.diagrams import cell_runs, free_energies, loop, start
+from quorum_md.learning.diagrams import cell_loop, cell_runs, free_energies, loop, start
 from quorum_md.models.dft import jobs, labeller
 from quorum_md.models.potential import find_model
 from quorum_md.phases import run
@@ -148,7 +148,7 @@ def install(monkeypatch, models, dft):
     monkeypatch.setattr(loop.DiagramLoop, "fit_to", fit)
     for module in (loop, fitter):
         monkeypatch.setattr(module, "load_potential", lambda _: Committee())
-    monkeypatch.setattr(loop, "atoms_by_time", lambda *_: (32, 60.0))
+    monkeypatch.setattr(cell_loop, "atoms_by_time", lambda *_: (32, 60.0))
     monkeypatch.setattr(cell_runs.ShortRuns, "_run", draw_short_run)
     monkeypatch.setattr(free_energies, "run_as_child", lambda path, *_: run(str(path), Alone()))
     monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)

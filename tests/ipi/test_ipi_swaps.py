@@ -20,7 +20,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.ipi.patches import seed_of
 from quorum_md.ipi.run import check_input, run_ipi
 from quorum_md.models import load_potential
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 from quorum_md.units import BOLTZMANN_EV_K
 from swap_tools import OURS, dynamics, swaps, system, toy, without_checksum, write_start
 from toy_models import LocalAlloy, export

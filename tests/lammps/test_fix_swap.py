@@ -7,7 +7,8 @@ import pytest
 
 from lammps_tools import read_dump, run_lammps, write_data
 from quorum_md.models import load_potential
-from quorum_md.swaps import NeighborSwap, SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
+from quorum_md.swaps.moves import NeighborSwap
 from quorum_md.units import BOLTZMANN_EV_K, KCAL_MOL_EV
 from swap_chain import BOLTZMANN, Chain, crystal, near_lists
 

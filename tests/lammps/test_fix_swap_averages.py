@@ -9,7 +9,7 @@ from ase import Atoms
 from lammps_tools import read_dump, run_lammps, write_data
 from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.models import load_potential
-from quorum_md.swaps import momenta_of_masses
+from quorum_md.swaps.chain import momenta_of_masses
 from swap_chain import BOLTZMANN, crystal
 from toy_models import LocalAlloy, export
 

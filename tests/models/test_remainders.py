@@ -16,7 +16,7 @@ from quorum_md.models.compiled import CompiledPotential, DensityKernel, paramete
 from quorum_md.models.metatomic import FileOutput, MetatomicPotential
 from quorum_md.models.potential import WeightedBaseline, find_model
 from quorum_md.models.weight_layout import with_changed_weights
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 from quorum_md.tuning.layer import LastLayer
 
 SPECIES = [79, 29, 47]

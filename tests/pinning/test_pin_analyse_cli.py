@@ -13,7 +13,7 @@ from regular_melt_data import Melt, bulk_melt, pinned_melt
 from two_phase_data import Model, bulk_job, changed, pinned_job, write
 
 from pin_tools import run_toml
-from quorum_md.averages.free_energy import MeltingPoint
+from quorum_md.averages.melting import MeltingPoint
 from quorum_md.base.outputs import ReportFile
 from quorum_md.cli import main
 from quorum_md.pinning.report import both_errors, caveats

@@ -14,9 +14,10 @@ from quorum_md.analysis import check_observable
 from quorum_md.base.tables import Column, Table
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.runs.columns import ColumnRoles
 from quorum_md.runs.lammps.script import ALIASES
 from quorum_md.runs.pool import pooled
-from quorum_md.runs.run import Bias, ColumnRoles, Run
+from quorum_md.runs.run import Bias, Run
 from run_tools import without_bias
 
 K_B, GPA = 8.617333262e-5, 160.2176634  # eV/K, and GPa in an eV/Å³

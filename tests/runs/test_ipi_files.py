@@ -21,7 +21,7 @@ from quorum_md.averages import heat_capacity
 from quorum_md.base.tables import energy_unit_eV, match_steps
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.ipi import load_run
-from quorum_md.runs.ipi.files import read_committee, read_properties
+from quorum_md.runs.ipi.outputs import read_committee, read_properties
 from quorum_md.units import EV_A3_BAR
 
 RUN = harmonic_run(200)

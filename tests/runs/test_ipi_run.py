@@ -14,7 +14,7 @@ from ipi_like import extras_rows
 from quorum_md.averages import heat_capacity
 from quorum_md.errors import QuorumError
 from quorum_md.runs.ipi import WORDS, load_run
-from quorum_md.runs.ipi.files import read_committee, read_properties
+from quorum_md.runs.ipi.outputs import read_committee, read_properties
 from quorum_md.units import BOHR_A, BOLTZMANN_EV_K, HARTREE_EV
 from run_tools import without_bias
 

@@ -11,7 +11,7 @@ from quorum_md.base import tables as text_rows
 from quorum_md.base.tables import NumberRows, number
 from quorum_md.errors import QuorumError
 from quorum_md.runs import extxyz as extxyz_run
-from quorum_md.runs.ipi.files import read_committee, read_properties
+from quorum_md.runs.ipi.outputs import read_committee, read_properties
 from quorum_md.runs.lammps import load_run
 
 

@@ -29,7 +29,7 @@ from test_stored import FIT, KINDS, LEARNING_TRIALS, VERIFY, change, copy_of, re
 
 from ipi_tools import run  # noqa: E402
 from quorum_md.base import files, native  # noqa: E402
-from quorum_md.swaps import SwapMonteCarlo  # noqa: E402
+from quorum_md.swaps.chain import SwapMonteCarlo  # noqa: E402
 
 INPUTS = "4b1093a"  # the version whose input files are used again
 SMALL = "--members 4 --epochs 3 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"

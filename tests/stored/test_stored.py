@@ -24,7 +24,7 @@ from quorum_md.cli import main
 from quorum_md.lammps.plugin import build
 from quorum_md.models import load_potential
 from quorum_md.structures.read import read_frames
-from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 
 HERE = Path(__file__).parent
 EXPECTED = {

@@ -16,8 +16,7 @@ import pytest
 from ipi_tools import finish, run, start
 from quorum_md import Diagram
 from quorum_md.analysis.reports import as_json
-from quorum_md.averages import equilibration, reweighting
-from quorum_md.averages import free_energy as melting
+from quorum_md.averages import equilibration, melting, reweighting
 from quorum_md.base.model_notes import notes_in, targets_in
 from quorum_md.cli import main
 from quorum_md.diagram.boundaries import compositions

@@ -12,8 +12,9 @@ from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.base.files import read_json, write_json
 from quorum_md.errors import QuorumError
 from quorum_md.models import load_potential
-from quorum_md.swaps import CanonicalSwap, Flip, SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
 from quorum_md.swaps.learned import Engine, LearnedSwaps
+from quorum_md.swaps.moves import CanonicalSwap, Flip
 from quorum_md.units import BOLTZMANN_EV_K
 from swap_chain import crystal
 

@@ -10,7 +10,8 @@ from baseline_tools import with_baseline
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
 from quorum_md.models.frozen import Frozen, LocalEnergies, freeze
-from quorum_md.swaps import CanonicalSwap, Flip, SwapMonteCarlo
+from quorum_md.swaps.chain import SwapMonteCarlo
+from quorum_md.swaps.moves import CanonicalSwap, Flip
 from toy_models import LocalAlloy, OneLongElement, TwoHops, export
 
 SHIPPED = (41, 42, 73, 74)
@@ -196,7 +197,7 @@ def test_a_range_that_is_wrong_is_noticed(files, monkeypatch):
         energies = LocalEnergies(Remote(inner), atoms.numbers)
     assert not energies.local and "miss the full ones" in energies.how
     with monkeypatch.context() as patched, pytest.warns(QuorumWarning, match="miss the full"):
-        patched.setattr("quorum_md.swaps.freeze", lambda *_: Remote(inner))
+        patched.setattr("quorum_md.swaps.chain.freeze", lambda *_: Remote(inner))
         mc = SwapMonteCarlo(atoms, inner.potential, temperature_K=1500, seed=1)
         mc.set_atoms(mc.atoms)  # as after molecular dynamics
     assert not mc.energies.local

@@ -7,7 +7,8 @@ from lattice import RingFrozen, RingPotential, boltzmann, chi_square_z, ring, st
 
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models.frozen import Ahead, LocalEnergies
-from quorum_md.swaps import CanonicalSwap, Flip, NeighborSwap, SwapMonteCarlo, momenta_of_masses
+from quorum_md.swaps.chain import SwapMonteCarlo, momenta_of_masses
+from quorum_md.swaps.moves import CanonicalSwap, Flip, NeighborSwap
 from quorum_md.units import BOLTZMANN_EV_K
 
 NB, MO, W = 41, 42, 74

@@ -26,9 +26,10 @@ from ..base.reasons import (
     verdict_of,
 )
 from ..errors import QuorumError, progress
+from ..runs.columns import Observable
 from ..runs.conditions import Trait
 from ..runs.fluctuations import MODULI
-from ..runs.run import HEAT_CAPACITY, Observable, Run
+from ..runs.run import HEAT_CAPACITY, Run
 from ..structures.frames import Frames
 from ..units import EV_A3_BAR, EV_A3_GPA
 from .same_run import model_of

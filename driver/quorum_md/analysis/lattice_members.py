@@ -33,7 +33,8 @@ from ..base.reasons import (
 from ..errors import QuorumError
 from ..observables.frames import neighbours_within
 from ..observables.order import Sites
-from ..runs.run import Observable, Run
+from ..runs.columns import Observable
+from ..runs.run import Run
 from ..structures.frames import Frames, join
 from .motion import with_elements
 

@@ -14,7 +14,7 @@ from ..base.checks import expect
 from ..base.elements import counts_of, formula
 from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError
-from ..runs.run import Observable
+from ..runs.columns import Observable
 
 _EXTENSIVE_UNITS = ("eV", "meV", "Ha", "kJ/mol", "kcal/mol", "Å³", "k_B")
 _EXTENSIVE_NAMES = re.compile(r"(volume|potential|enthalpy|kinetic_(cv|md|td))\b")  # in any unit

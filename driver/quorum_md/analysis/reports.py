@@ -18,11 +18,11 @@ from ..base.text import COMPRESSION_SUFFIX, read_text
 from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError, warn
 from ..migrations.stored_reasons import with_reasons
+from ..runs.columns import Observable
 from ..runs.lammps.selection import LeftOutRuns
 from ..runs.momenta import FREE
 from ..runs.read import kind_of
 from ..runs.records import read_records
-from ..runs.run import Observable
 from .sections import Section, averages_of, find_calibration, notes_on
 
 SOURCE = "give what `quorum reweight --json` wrote"

@@ -19,10 +19,11 @@ from ..base.reasons import Kind, Reason, overruled
 from ..base.tables import PathLike, fluctuates
 from ..errors import QuorumError, few
 from ..observables import Trajectory
+from ..runs.columns import Observable
 from ..runs.dielectric import CONSTANT, TENSOR
 from ..runs.lammps.script import ALIASES
 from ..runs.pool import check_pressure, pooled
-from ..runs.run import ALLOWED_KT, Observable, Run, name_function
+from ..runs.run import ALLOWED_KT, Run, name_function
 from ..units import BAR_GPA
 from .loading import load_runs
 from .member_runs import OwnAverage, sort_by_driver, take_own_averages

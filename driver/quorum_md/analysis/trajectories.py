@@ -31,6 +31,7 @@ from ..observables import (
 from ..observables.diffusion import DYNAMICS
 from ..observables.dipoles import OF_IONS, Source
 from ..observables.structure import choose_rdf_cutoff_A
+from ..runs.columns import Observable
 from ..runs.conditions import Trait
 from ..runs.dielectric import CONSTANT, TENSOR, column_of, sources_in, without_crystal
 from ..runs.fluctuations import fluctuation_named
@@ -45,7 +46,7 @@ from ..runs.frame_rows import (
 from ..runs.ipi.settings import masses_beside
 from ..runs.overlaps import Group
 from ..runs.pool import choose_group, pool_group, pooled_order
-from ..runs.run import Observable, Run
+from ..runs.run import Run
 from ..structures.frames import Frames
 from ..structures.trajectory import join_files
 from ..units import EV_DA
@@ -492,7 +493,7 @@ def _with_columns(
 
 def _dielectric(
     name: str,
-    parts: Sequence[tuple[Run, tuple[str, ...]]],
+    parts: Sequence[tuple[Run, tuple[Sentence, ...]]],
     group: Group,
     temperature_K: float | None,
     pressure_bar: float | None,

@@ -10,13 +10,8 @@ from .ensemble import (
     temperature_weights,
 )
 from .fluctuations import heat_capacity
-from .free_energy import (
-    FreeEnergies,
-    MeltingPoint,
-    free_energies,
-    melting_point,
-    shifted_melting_point,
-)
+from .free_energy import FreeEnergies, free_energies
+from .melting import MeltingPoint, melting_point, shifted_melting_point
 from .result import Result
 from .reweighting import Reweighted, function_of_average, reweight
 

@@ -35,7 +35,7 @@ from .expansion import (
     upper_bound,
     without_noise,
 )
-from .free_energy import excess_scatter
+from .melting import excess_scatter
 from .model_error import widen_skewed_noise
 from .origin import Origin
 from .result import Result, added_model_errors

@@ -17,6 +17,7 @@ from .crashes import repeat_after_crashes
 from .files import STOPPED
 from .mpi import MISSED_GOAL
 from .programs import ProcessGroup, environment, how_to_install_lammps, search_path
+from .progress_log import logger
 
 # beginnings of the names of variables
 _OF_RANK = ("PMI_", "PMIX_")
@@ -59,13 +60,12 @@ def start_ranks(
 
 def settle_ranks(
     asked: int | Literal["auto"],
-    tell: Callable[[str], None],
     count_useful: Callable[[], int] = lambda: sys.maxsize,
     per_job: int = 1,
 ) -> int:
     """Return a number of ranks that have started in a trial; for "auto", a multiple of `per_job`.
 
-    If "auto" gives one rank, `tell` gets the cause. Raises `QuorumError` if several ranks are
+    If "auto" gives one rank, the cause is logged. Raises `QuorumError` if several ranks are
     required, but do not start.
     """
     n_ranks, cause = find_rank_limit() if asked == "auto" else (asked, "")
@@ -81,7 +81,7 @@ def settle_ranks(
             raise QuorumError(f"{key}: {cause}; correct that, or give {key} = 1")
         n_ranks = 1
     if n_ranks == 1 and cause:
-        tell(f"using one MPI rank, as {cause}")
+        logger.info(f"using one MPI rank, as {cause}")
     return n_ranks
 
 

@@ -1,16 +1,19 @@
-"""Read TOML input into dataclasses, one for each table.
+"""Read a run file in TOML into dataclasses, one for each table, and write one.
 
 An unknown or missing key and a value of another type is a `QuorumError` with file, table and key.
 It has a line for each wrong key. `schema` has the validation.
 """
 
 import dataclasses
+import os
 import re
 import tomllib
 import typing
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
+
+import tomli_w
 
 from ..errors import QuorumError, warn
 from .reasons import Problem, Reason, problem_in
@@ -208,3 +211,28 @@ def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T,
     if errors:
         raise errors[0]
     return settings, names
+
+
+def format_run_file(comment: str, tables: Mapping[str, Any]) -> str:
+    """Return the text of a run file. A table may be a dataclass, whose defaults are left out.
+
+    Raises:
+        QuorumError: for a value that TOML cannot hold.
+    """
+    return f"# {comment}\n\n{tomli_w.dumps(_as_toml('', tables))}"
+
+
+def _as_toml(key: str, value: Any) -> Any:
+    """Return the value of a key in the types that tomli-w writes."""
+    if dataclasses.is_dataclass(value):
+        pairs = ((field, getattr(value, field.name)) for field in dataclasses.fields(value))
+        value = {field.name: x for field, x in pairs if x != field.default}
+    elif hasattr(value, "tolist"):  # arrays and numbers of numpy
+        value = value.tolist()
+    if isinstance(value, Mapping):
+        return {name: _as_toml(name, x) for name, x in value.items()}
+    if isinstance(value, list | tuple):
+        return [_as_toml(key, x) for x in value]
+    if not isinstance(value, str | os.PathLike | int | float):
+        raise QuorumError(f"{key}: got {value!r:.40}, expected a number, a text, a path or a list")
+    return os.fspath(value) if isinstance(value, os.PathLike) else value

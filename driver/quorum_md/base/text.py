@@ -16,7 +16,7 @@ import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import Any
+from typing import Any, cast
 
 from xopen import xopen
 
@@ -102,7 +102,11 @@ def open_bytes(path: PathLike, expected: str) -> Iterator[io.BufferedReader]:
         reason = error.strerror
         raise QuorumError(f"{path}: cannot be read ({reason}); expected {expected}") from error
     with raw, xopen(raw, "rb", threads=0) as stream:
-        yield raw if stream is raw else io.BufferedReader(_Unpacked(stream, path), 1 << 16)
+        yield (
+            cast(io.BufferedReader, raw)
+            if stream is raw
+            else io.BufferedReader(_Unpacked(stream, path), 1 << 16)
+        )
 
 
 def read_head(path: PathLike, expected: str) -> bytes:

@@ -10,6 +10,7 @@ from typing import Any
 
 from ..base.files import STOPPED
 from ..base.outputs import check_outputs
+from ..base.progress_log import listening
 from ..base.run_file import has_teacher
 from ..errors import QuorumError
 from . import write_report
@@ -38,11 +39,11 @@ def run_learn(args: argparse.Namespace) -> int:
     check_outputs({"input": args.input, "json": report})
     with redirect_stdout(sys.stderr if report == "-" else sys.stdout):
         try:
-            with signals_as_ctrl_c():
+            with signals_as_ctrl_c(), listening(tell):
                 if args.check:
-                    return check(read_learn(args.input), tell, with_dft)
+                    return check(read_learn(args.input), with_dft)
                 if args.status:
-                    code = status(read_learn(args.input), tell)
+                    code = status(read_learn(args.input))
                 else:
                     code = learn(args.input, tell=tell)
         except KeyboardInterrupt:

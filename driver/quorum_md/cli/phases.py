@@ -13,6 +13,7 @@ from ..base.crashes import find_first_start
 from ..base.files import STOPPED, OutOfTime
 from ..base.launch import launch_command
 from ..base.mpi import has_launcher, run_on_all
+from ..base.progress_log import listening
 from ..base.run_file import has_only_model, has_teacher, names_one_gpu
 from ..diagram import Diagram
 from ..diagram.output.binary_figure import check_view
@@ -49,17 +50,20 @@ def run_from_dft(args: argparse.Namespace) -> int:
             f"{NAMES}: with [dft] they need the phases of the run; give --analyse too"
         )
     if args.status:
-        return report.status(path, tell)
+        with listening(tell):
+            return report.status(path)
     try:
-        with signals_as_ctrl_c(), redirect_stdout(sys.stderr if args.json == "-" else sys.stdout):
+        stream = sys.stderr if args.json == "-" else sys.stdout
+        listener = None if args.analyse and not args.check else tell
+        with signals_as_ctrl_c(), redirect_stdout(stream), listening(listener):
             if early_signal.noted:
                 raise KeyboardInterrupt
             if args.check:
-                return report.check(path, tell, args.dft)
+                return report.check(path, args.dft)
             code, loop = (
                 (0, report.opened(path))
                 if args.analyse
-                else opened_and_run(path, None, tell, args.submit)
+                else opened_and_run(path, None, args.submit)
             )
             verified = loop.result() if loop else None
     except KeyboardInterrupt:
@@ -105,8 +109,6 @@ def run_phases(args: argparse.Namespace) -> int:
         raise QuorumError(f"{NAMES}: are for the figure; give --plot too")
 
     if has_teacher(path):
-        pass
-
         return run_from_dft(args)
     if args.dft or args.submit:
         option = "--dft" if args.dft else "--submit"
@@ -120,16 +122,16 @@ def run_phases(args: argparse.Namespace) -> int:
             print(line)
         return 0
 
+    @listening(news)
     def work(world: Any) -> int:
         with suppress(OutOfTime):  # the run then stops too
             if view_options:
-                find_phases(read_phases(path), world, news, began)
+                find_phases(read_phases(path), world, began)
                 check_view(View.from_options(**view_options), read_fitted_diagram(path).domain)
         code = run_with_potential(
             path,
             world,
             only=args.only,
-            report=news,
             began=began,
             after_pass=partial(_keep_so_far, args),
         )
@@ -145,7 +147,9 @@ def run_phases(args: argparse.Namespace) -> int:
     if args.analyse:
         return _show(args)
     if not (args.check or has_launcher()):
-        if (n_ranks := choose_ranks(path, ranks, news)) > 1:
+        with listening(news):
+            n_ranks = choose_ranks(path, ranks)
+        if n_ranks > 1:
             return _launch(args, n_ranks)
         if not (ranks or args.only) and (sentence := describe_idle_cores(read_phases(path))):
             news(sentence)

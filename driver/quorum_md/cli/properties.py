@@ -12,7 +12,8 @@ from numpy.typing import NDArray
 from ..analysis.free_energy import free_energies_of, scanned_melting_point
 from ..analysis.transport import transport_of
 from ..averages import FreeEnergies, MeltingPoint
-from ..averages.free_energy import describe_members, members_for_json, shifted_melting_point
+from ..averages.free_energy_output import describe_members, members_for_json
+from ..averages.melting import shifted_melting_point
 from ..averages.members import read_calibration
 from ..averages.result import is_bound
 from ..base.checks import expect

@@ -16,6 +16,7 @@ from tqdm import tqdm
 
 from ..base.checks import expect
 from ..base.files import STOPPED, with_digests
+from ..base.progress_log import listening
 from ..errors import QuorumError
 from ..ipi import BIAS_FILE, PES_FILE
 from . import write_report
@@ -104,7 +105,8 @@ def run_remd(args: argparse.Namespace) -> int:
     def work(world: Any) -> int:
         file = check_scripts(read_remd(path))
         with contextlib.chdir(file.root):  # paths in scripts are relative to that folder
-            return run(file, world, resume=args.resume, tell=tell, began=began)
+            with listening(tell):
+                return run(file, world, resume=args.resume, began=began)
 
     if args.status:
         file = read_remd(path)

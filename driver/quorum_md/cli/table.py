@@ -9,6 +9,7 @@ import numpy as np
 from ..analysis.sections import Section, describe_members, notes_on
 from ..averages.explain import second_order
 from ..averages.result import is_bound, rounded
+from ..averages.result_rows import format_rows, name_rows
 from ..averages.reweighting import Reweighted
 from ..averages.verdict import severity
 from ..base.arrays import Array
@@ -19,16 +20,13 @@ from ..base.reasons import (
     Detail,
     Kind,
     Reason,
-    as_reason,
-    kind_of,
 )
 from ..base.text_table import aligned
 from ..base.unit_symbols import split_per
 from ..figures.average import label
-from ..runs.run import HEAT_CAPACITY, Observable
+from ..runs.columns import Observable
+from ..runs.run import HEAT_CAPACITY
 
-# most numbers that the table shows for one observable, without and with names
-_MANY, _MANY_NAMED = 12, 120
 _WIDTH = 98
 _TOO_SHORT = Kind.SHORT_RUN, Kind.SLOW_DIFFUSION, Kind.FEW_SWAPS
 _IMPLIED_BY = {  # reasons that say nothing new beside these others; JSON has them
@@ -89,7 +87,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
     standing = []  # rows whose only doubts are on the members
     for section in sections:
         for observable, result in section.results:
-            row, kinds = (observable.name, section.name), {*map(kind_of, result.reason_details)}
+            row, kinds = (observable.name, section.name), {x.kind for x in result.reason_details}
             if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
                 standing += [row] if section.frames.reference_name == "mean" else []
             for reason in select_reasons(result):
@@ -110,7 +108,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
 
 def select_reasons(result: Reweighted) -> list[Reason]:
     """Return the reasons that others do not imply; at least one of them explains the verdict."""
-    reasons = [*map(as_reason, result.reason_details)]
+    reasons = result.reason_details
     kinds = {x.kind for x in reasons}
     shown = [x for x in reasons if kinds.isdisjoint(_IMPLIED_BY.get(x.kind, ()))]
     if any(x.level == result.verdict for x in shown):
@@ -146,17 +144,14 @@ def _rows_of(result: Reweighted) -> Array:
 
 def _cells(observable: Observable, result: Reweighted) -> list[list[str]]:
     """Label and rounded numbers; several numbers have a line each below the first."""
-    rows, names = _rows_of(result), list(observable.names)
+    rows = format_rows(result)
     title = label(observable).replace(" / ", "/")  # "volume/Å³"
     if len(rows) == 1:
-        return [[" ".join([title, *names]), *rounded(*rows[0])]]
-    if len(rows) > (_MANY_NAMED if names else _MANY):
+        return [[" ".join([title, *observable.names]), *rows[0]]]
+    if not (names := name_rows(result)):
         axes = " × ".join(f"{len(axis.values)} {axis.name}" for axis in observable.axes)
         return [[f"{title} ({axes or len(rows)})", "see --table", "", ""]]
-    for index in () if names else np.ndindex(np.shape(result.mean)):
-        pairs = zip(observable.axes, index, strict=False)
-        names.append(", ".join([axis.labels[k] for axis, k in pairs] or map(str, index)))
-    lines = [[f"  {name}", *rounded(*row)] for name, row in zip(names, rows, strict=True)]
+    lines = [[f"  {name}", *row] for name, row in zip(names, rows, strict=True)]
     return [[title, "", "", ""], *lines]
 
 

@@ -31,6 +31,7 @@ from ..base.run_file import from_table
 from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
 from ..runs.bias_actions import add_biases
+from ..runs.columns import ColumnRoles
 from ..runs.departures import Departure, of_looks, up_to
 from ..runs.records import (
     LOG,
@@ -40,7 +41,7 @@ from ..runs.records import (
     write_dataset,
     write_records,
 )
-from ..runs.run import REPLICA, Bias, ColumnRoles, Run
+from ..runs.run import REPLICA, Bias, Run
 from ..runs.windows import ENERGY_IN_WINDOWS
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 

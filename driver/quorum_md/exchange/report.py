@@ -24,7 +24,7 @@ from ..figures import BLUE, DARK, colors, legend, new_panels, plain, style
 from ..figures.draw import series_color
 from ..lammps.probe import read_warnings
 from ..runs.ipi import load_run
-from ..runs.ipi.files import read_properties
+from ..runs.ipi.outputs import read_properties
 from ..runs.read import Request, kind_of, read_runs
 from ..runs.records import add_logged_facts
 from ..runs.relaxation import LEAST_SWAPS

@@ -28,6 +28,7 @@ from ..base.crashes import crash_as_error
 from ..base.elements import has_natural_mass, look_up_mass_Da
 from ..base.files import Format
 from ..base.mpi import same_files
+from ..base.progress_log import logger
 from ..base.reasons import Reason
 from ..errors import QuorumError, progress, warn
 from ..lammps.probe import judge_faults, read_probes, read_warnings
@@ -177,14 +178,11 @@ _SAME_VOLUME = 1e-9  # largest relative difference between volumes that count as
 _GROWTH = 1.25
 
 
-def run(
-    file: RemdFile, world: Any, *, resume: bool, tell: Callable[[str], None], began: float
-) -> int:
+def run(file: RemdFile, world: Any, *, resume: bool, began: float) -> int:
     """Run a replica exchange on all ranks of an MPI communicator.
 
     Args:
         resume: continue after the newest checkpoint.
-        tell: is called on rank 0 with a line of text, at every checkpoint.
         began: start of the job by time.monotonic, for its time limit.
 
     Returns:
@@ -194,7 +192,7 @@ def run(
         QuorumError: on one rank or several. The caller must end the others (MPI_Abort).
     """
     stop = files.Stop(duration_s("time_limit", file.settings.checkpoint.time_limit), began)
-    this_run = _Run(file, world, tell)
+    this_run = _Run(file, world)
     try:
         with stop, crash_as_error(describe_crash(f"{file.path}: set-up or exchange")):
             return this_run.go(resume, stop)
@@ -203,8 +201,9 @@ def run(
 
 
 class _Run:
-    def __init__(self, file: RemdFile, world: Any, tell: Callable[[str], None]) -> None:
-        self.file, self.world, self.tell = file, world, tell
+    def __init__(self, file: RemdFile, world: Any) -> None:
+        self.file = file
+        self.world = world
         self.settings, self.folder, self.root = file.settings, file.folder, world.rank == 0
         self.states = LammpsStates(file, world)
         n, exchange = len(self.settings.states.temperatures_K), self.settings.exchange
@@ -250,7 +249,7 @@ class _Run:
         if self.root:
             self._check_thermostats()
             for line in self.states.file_notes:
-                self.tell(line)
+                logger.info(line)
         if self.root and self.attempt == 0:
             self._warn_of_gaps(self._n_atoms)
         self._open_files(facts, sizes)
@@ -308,7 +307,7 @@ class _Run:
         k = int(np.diff(np.log(kelvin)).argmax())
         (accepted,) = plan(kelvin[k], kelvin[k + 1], 1.5 * n_atoms, n=2).acceptance  # as a solid
         if accepted < RARE:
-            self.tell(
+            logger.info(
                 f"warning: only about {100 * accepted:.2g} % of the exchanges between "
                 f"{kelvin[k]:g} and {kelvin[k + 1]:g} K will be accepted; take more states: "
                 f"quorum remd --plan --range {kelvin[0]:g} {kelvin[-1]:g} --atoms {n_atoms}"
@@ -495,7 +494,7 @@ class _Run:
         """Pass on the first warning that a state has left the data; LAMMPS has no screen here."""
         if not self._has_warned:
             for warning in records.list_first_departure(self.folder, header):
-                self.tell(warning)
+                logger.info(warning)
                 self._has_warned = True
 
     def _report(self, last: bool) -> None:
@@ -515,6 +514,6 @@ class _Run:
             write_summary(self.folder, of)
             self._recorded = self.attempt
         end = ", the last" if self.attempt == of else ""
-        self.tell(f"attempt {self.attempt} of {of}{end}: checkpoint")
+        logger.info(f"attempt {self.attempt} of {of}{end}: checkpoint")
         if last and not end:
-            self.tell(f"stopped; resume with `quorum remd {self.file.path} --resume`")
+            logger.info(f"stopped; resume with `quorum remd {self.file.path} --resume`")

@@ -17,7 +17,8 @@ from ..averages.verdict import EFFECTIVE_DOUBTFUL
 from ..base.arrays import Array, Integers
 from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError
-from ..runs.run import Observable, Run
+from ..runs.columns import Observable
+from ..runs.run import Run
 from . import (
     BLUE,
     COLUMN_IN,

@@ -27,8 +27,9 @@ from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
-from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, count_work, log_largest
+from ..swaps.chain import count_work, log_largest
 from ..swaps.learned import CALL_WORK, Engine, LearnedSwaps
+from ..swaps.moves import CanonicalSwap, Move, NeighborSwap, Trial
 from ..units import BOHR_A, HARTREE_EV
 from . import patches
 from .input import file_name, open_table
@@ -68,7 +69,7 @@ class FullLogRatio:
     """Probability ratios of swaps from i-PI's own evaluation of the swapped configuration.
 
     This is exact for every input, but slow. A cheaper potential, if there is one, gives the
-    estimates of `quorum_md.swaps.log_largest`.
+    estimates of `quorum_md.swaps.chain.log_largest`.
     """
 
     def __init__(self, motion: Any, cheaper: Potential | None = None) -> None:

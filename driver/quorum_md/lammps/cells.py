@@ -19,7 +19,7 @@ from ..base.reasons import Problem
 from ..base.run_file import InputFile
 from ..errors import QuorumError, warn
 from ..models.dft.moments import read_initial_moments
-from ..neighbours import NeighborList, periodic_box
+from ..neighbours import NeighborList, find_pairs, periodic_box
 from ..structures.composition import read_atomic_fractions
 from ..structures.read import read_sites
 
@@ -134,9 +134,7 @@ def with_loose_bonds(atoms: Atoms) -> Atoms:
 def nearest_distance(atoms: Atoms) -> float:
     """Shortest distance of two atoms in Å, images included."""
     reach = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
-    finder = NeighborList(cutoff=reach, full_list=False)
-    (distances,) = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "d")
-    return float(distances.min())
+    return float(find_pairs(atoms, reach)[2].min())
 
 
 def on_grid(values: Any, n_per_unit: float) -> list[Any]:

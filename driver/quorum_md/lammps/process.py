@@ -11,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,6 +25,7 @@ from .plugin import announce, has_wheel
 # --------------------------------------------------------------------------------------------------
 # Short runs of LAMMPS in processes that stay: starting one takes as long as such a run.
 
+QUORUM = (sys.executable, "-m", "quorum_md.cli")
 _SERVER = Path(__file__).with_name("script_server.py")
 _idle: list[tuple[ProcessGroup, dict[str, str]]] = []  # with the environment of each
 
@@ -117,6 +119,22 @@ def start(
     announce()
     with writing(folder / output, CONTINUE), open(folder / output, "wb") as file:
         return start_ranks(words, ranks, variables, cwd=folder, stdout=file, stderr=file)
+
+
+def run_quorum(
+    arguments: Sequence[str],
+    folder: Path,
+    ranks: int,
+    what: str,
+    variables: dict[str, str] | None = None,
+) -> int:
+    """Run a command of `quorum` in a folder, with a progress bar, and return its exit code.
+
+    It prints into output.txt there.
+    """
+    process = start([*QUORUM, *arguments], folder, "output.txt", ranks, variables)
+    began = time.monotonic()
+    return watch(process, None, what, "s", lambda: int(time.monotonic() - began))
 
 
 def watch(

@@ -13,6 +13,7 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
+from ..base.progress_log import logger
 from ..base.reasons import Kind, Reason
 from ..lammps.cells import sites_of
 from ..models.dft.inputs import MOMENTS, name_of
@@ -72,7 +73,7 @@ class DefaultMoments:
         """Keep the results under the right moments if that changes nothing; else say what does."""
         store = self.labeller.store
         for doubt in self.doubts:
-            self.labeller.tell(f"{doubt.fact}; computing one again, to compare")
+            logger.info(f"{doubt.fact}; computing one again, to compare")
             if differences := self.labeller.compare(self.affected, self.correct):
                 return f"the default magnetic moments of ASE change {differences}"
             store.record.compared.append(_HARMLESS)

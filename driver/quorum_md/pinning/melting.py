@@ -12,7 +12,9 @@ from scipy.special import xlogy
 
 from ..averages import free_energy
 from ..averages.centring import measure_centring
-from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
+from ..averages.free_energy import FreeEnergies, free_energies
+from ..averages.melting import MeltingPoint, excess_scatter, least_squares
+from ..averages.melting import melting_point as fit_melting_point
 from ..averages.member_lines import Shifts, add_shifts, measure_enthalpy_shifts
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..base.arrays import Array
@@ -64,7 +66,7 @@ class Scatter(Restorable):
     @property
     def factor(self) -> float:
         """Factor by which the errors of the runs are too small; 1 unless χ² is significant."""
-        return free_energy.excess_scatter(self.chi2, self.freedom)
+        return excess_scatter(self.chi2, self.freedom)
 
 
 @dataclass
@@ -294,7 +296,7 @@ def scatter(points: Iterable[Point]) -> Scatter:
 
 
 def _scatters_more(own: Scatter, common: Scatter) -> bool:
-    return free_energy.excess_scatter(own.chi2 / common.factor**2, own.freedom) > 1
+    return excess_scatter(own.chi2 / common.factor**2, own.freedom) > 1
 
 
 def widened(point: Point, common: Scatter) -> Point:
@@ -390,7 +392,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
     if not fusion and len(np.unique(T)) < 2:
         raise QuorumError(f"Δμ is known at {T[0]:g} K only; run another temperature")
     of_members = [p._enthalpy_shifts for p in used if p._enthalpy_shifts]
-    fit = free_energy.melting_point(
+    fit = fit_melting_point(
         T, mu, error, shifts or None,
         degree=2 if len({h.temperature_K for h in fusion}) > 1 else 1,
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
@@ -530,11 +532,11 @@ def liquidus(
     freedom = len(values) - fitted.shape[1]
     if freedom < 0 or np.linalg.matrix_rank(fitted / abs(fitted).max(axis=0)) < fitted.shape[1]:
         return None
-    fit, covariance = free_energy.least_squares(fitted, weight)
+    fit, covariance = least_squares(fitted, weight)
     coefficients = np.zeros(4)
     coefficients[known] = fit @ values
     chi2 = float(weight @ (values - fitted @ coefficients[known]) ** 2)
-    scatter = free_energy.excess_scatter(chi2, freedom)
+    scatter = excess_scatter(chi2, freedom)
     x = np.linspace(min(melts), max(melts), _GRID)
     x = np.unique(np.append(x, x_s)) if x.min() < x_s < x.max() else x
     kelvin, slope = curve(x, coefficients)

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from ..averages.free_energy import MeltingPoint, describe_members, for_json, members_for_json
+from ..averages.free_energy_output import describe_members, for_json, members_for_json
+from ..averages.melting import MeltingPoint
 from ..averages.members import read_calibration
 from ..averages.result import rounded
 from ..base.checks import expect

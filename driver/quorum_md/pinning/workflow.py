@@ -9,7 +9,6 @@ import contextlib
 import json
 import time
 import zlib
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -19,6 +18,7 @@ from ase import Atoms
 from ..base.checks import nearest
 from ..base.crashes import crash_as_error
 from ..base.files import STOPPED, GrowingFile, write_atomically
+from ..base.progress_log import Listener, listening, logger
 from ..base.rank_groups import Groups, choose_ranks_per_job
 from ..errors import QuorumError, progress
 from .bulk import bulk
@@ -59,7 +59,6 @@ PREPARED = "prepared.dat"
 _NEAR = 0.005  # default relative tolerance of "find"
 # a crystal that does not melt is heated further by this factor, at most so many times
 _HOTTER, _MOST_REHEATS = 1.3, 4
-Tell = Callable[[str], None]
 _RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
 _CRASHED = (
     "LAMMPS has crashed, as when an atom flies off; finished blocks are kept, so resume with the "
@@ -140,7 +139,7 @@ class _JobRun:
         finally:
             self.engine.close()
         if root:
-            self.workflow.report(f"{job.name}: {total} steps")
+            logger.info(f"{job.name}: {total} steps")
         return True
 
     def _seed(self, number: int) -> int:
@@ -184,7 +183,7 @@ class _JobRun:
         if stage.recorded and workflow.root:
             found = [stretch.moved(at.done) for stretch in self.engine.departures()]
             if found and not at.departures:
-                workflow.report(f"warning: {self.folder.job.name}: {found[0].sentence}")
+                logger.info(f"warning: {self.folder.job.name}: {found[0].sentence}")
             at.departures += found
         at.block += 1
         at.done += done
@@ -225,8 +224,8 @@ class _JobRun:
 class Workflow(Groups):
     """The jobs of a pin.toml on the ranks of `world`, shared out among groups; see `run`."""
 
-    def __init__(self, ready: Ready, world: Any, report: Tell, began: float | None = None) -> None:
-        self.ready, self.report = ready, report
+    def __init__(self, ready: Ready, world: Any, began: float | None = None) -> None:
+        self.ready = ready
         self.file, self.settings = ready.file, ready.file.settings
         self._warnings: set[str] = set()  # those that have been reported
         check_plugin(ready)
@@ -280,14 +279,14 @@ class Workflow(Groups):
             refusals = point([read_job(folder.path)], solid, liquid, done).runs[0].refused
             if refusals:
                 reasons = "; ".join(refusal.evidence for refusal in refusals)
-                self.report(f"{job.name}: refused: {reasons}")
+                logger.info(f"{job.name}: refused: {reasons}")
                 kinds = [refusal.kind for refusal in refusals]
                 refused.append({"attempt": attempt, "kinds": kinds, "evidence": reasons})
                 if _RETRIED & set(kinds) and attempt + 1 < self.settings.run.attempts:
                     folder.write({**content, "status": "failed", "reason": reasons})
                     at = Checkpoint(attempt=attempt + 1, refused=refused)
                     folder.begin_again(at)
-                    self.report(f"{job.name}: starts again from the molten half")
+                    logger.info(f"{job.name}: starts again from the molten half")
                     return at
         folder.write({**content, "status": "done", "refused": refused})
         return None
@@ -372,7 +371,7 @@ class Workflow(Groups):
         path = self.file.folder / PREPARED
         if not path.exists() or path.read_text(encoding="utf-8") != text:
             write_atomically(path, text)
-            self.report(text)
+            logger.info(text)
         return list(refused)
 
     def _check_before(self, job: Planned, kappa_eV: float, center: float, *, starts: bool) -> None:
@@ -384,7 +383,7 @@ class Workflow(Groups):
         for sentence in list_warnings(self.ready.variable, phases, kappa_eV, center):
             if sentence not in self._warnings:
                 self._warnings.add(sentence)
-                self.report(f"warning: {job.name}: {sentence}")
+                logger.info(f"warning: {job.name}: {sentence}")
 
     def _newton(self) -> bool:
         """Add the next temperature; False if the melting point is found, or cannot be found."""
@@ -393,16 +392,16 @@ class Workflow(Groups):
         state, known = self.settings.state, temperatures(self.file)
         kelvin = analyse(self.file.folder).next_temperature_K()
         if kelvin is None:
-            self.report("no further temperature can be chosen; see pin analyse")
+            logger.info("no further temperature can be chosen; see pin analyse")
             return False
         kelvin = round(kelvin, 1)
         near = min(abs(kelvin - T) for T in known) <= (state.tolerance_K or _NEAR * kelvin)
         if near and min(known) <= kelvin <= max(known):
             return False
         if len(known) >= state.at_most:
-            self.report(f"at_most = {state.at_most} are done, the next would be {kelvin:g} K")
+            logger.info(f"at_most = {state.at_most} are done, the next would be {kelvin:g} K")
             return False
-        self.report(f"next temperature {kelvin:g} K")
+        logger.info(f"next temperature {kelvin:g} K")
         content = json.dumps(sorted([*known, kelvin])) + "\n"
         write_atomically(self.file.folder / TEMPERATURES, content)
         return True
@@ -414,7 +413,7 @@ def run(
     *,
     prepare: bool = False,
     only: str | None = None,
-    report: Tell = lambda _: None,
+    report: Listener = lambda _: None,
     began: float | None = None,
 ) -> int:
     """Run the jobs of pin.toml, as `quorum pin run` does; with `prepare`, only the bulk phases.
@@ -434,12 +433,13 @@ def run(
     """
     file = read_pin(path)
     crash = file.error("potential", "LAMMPS has crashed in its trial; check it with lmp alone")
-    with contextlib.chdir(file.root), crash_as_error(crash):  # paths in scripts begin there
-        workflow = Workflow(make_ready(file), world, report, began)
+    # paths in scripts begin in the folder of the run file
+    with listening(report), contextlib.chdir(file.root), crash_as_error(crash):
+        workflow = Workflow(make_ready(file), world, began)
         if world.rank == 0:
             probed = check_folder(workflow.ready)
             probed.write(file.folder)
             for line in probed.probe.describe_files(file.root, file.settings.potential.model):
-                report(line)
+                logger.info(line)
         world.Barrier()
         return workflow.run(prepare) if only is None else workflow.only(only)

@@ -15,6 +15,7 @@ from ..base.arrays import Array
 from ..base.tables import fluctuates
 from ..units import ipi_unit
 from .bias_actions import judge_changes
+from .columns import is_one_of
 from .conditions import Trait, vapour
 from .ensemble_checks import check_ensemble
 from .members import drop_copies
@@ -27,7 +28,7 @@ from .relaxation import (
     motion_of,
     typical_motions,
 )
-from .run import REPLICA, Run, is_one_of, volumes_A3
+from .run import REPLICA, Run, volumes_A3
 from .swaps import UNCOUNTED
 
 _FEWEST_OF_BULK = 12  # atoms; fewer are a molecule or a cluster

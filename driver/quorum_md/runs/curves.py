@@ -20,7 +20,8 @@ from ..averages.timeseries import Variance
 from ..base.arrays import Array
 from ..base.tables import Column
 from ..units import BAR_GPA, EV_A3_BAR, thermal_energy_eV
-from .run import Observable, Run, volumes_A3
+from .columns import Observable
+from .run import Run, volumes_A3
 
 
 @dataclass(frozen=True)

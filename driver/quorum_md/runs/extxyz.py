@@ -23,10 +23,11 @@ from ..structures.scan import RawFrame, scan
 from ..structures.trajectory import CHUNK_BYTES, FrameReader, Trajectory
 from ..units import LAMMPS_UNITS, thermal_energy_eV
 from .assembly import assemble
+from .columns import ColumnRoles
 from .conditions import Trait
 from .driving_column import find_driving_column
 from .frame_rows import match_intervals
-from .run import REPLICA, Bias, ColumnRoles, Run, positive_temperature
+from .run import REPLICA, Bias, Run, positive_temperature
 from .sampling import Sampling
 from .swaps import make_history
 

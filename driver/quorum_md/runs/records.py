@@ -34,6 +34,7 @@ from ..structures.masses import Masses
 from ..units import LAMMPS_UNITS
 from .assembly import assemble
 from .bias import decode_biases, encode_biases
+from .columns import ColumnRoles
 from .conditions import Trait
 from .departures import Departure
 from .lammps.barostats import describe_cell_motion, list_pressures
@@ -44,7 +45,7 @@ from .lammps.log import read_script_of_state
 from .lammps.script import ALIASES, Script
 from .lammps.swaps import count_swaps, find_swapping
 from .momenta import Momenta
-from .run import ColumnRoles, Run
+from .run import Run
 from .sampling import Sampling
 from .steps import DumpSteps, Stages
 from .swaps import SwapHistory, make_history

@@ -10,7 +10,6 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import product
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -36,6 +35,7 @@ from ..migrations.pickles import Restorable
 from ..migrations.runs import convert_run
 from ..units import BAR_GPA, ENERGY_EV, energy_unit_eV, thermal_energy_eV
 from .bias import Bias as Bias  # stored pickles name it in this module
+from .columns import ColumnRoles, Observable, is_one_of, split_components
 from .conditions import Trait, broken_conditions, conduction
 from .departures import Departure, reason_of
 from .fluctuations import MODULI, Fluctuation, converted, fluctuation_named
@@ -47,7 +47,6 @@ from .steps import DumpSteps, Stages
 from .swaps import SwapHistory
 
 if TYPE_CHECKING:
-    from ..observables import Axis
     from ..structures.beside import DumpFacts
     from ..structures.masses import Masses
 
@@ -60,60 +59,6 @@ _FOR_VERDICT = "c_motion"  # displacements whose names begin so are not averaged
 _EDGES = ("Lx", "Ly", "Lz", "cell_h", "cell_abcABC")
 _OF_PAIRS = ("rdf", "coordination")  # sums over all atoms of an element
 _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
-
-
-@dataclass(frozen=True)
-class Observable(Restorable):
-    """Values of one observable in all frames."""
-
-    name: str  # name of the column; "cell_h[0]" for one component of a vector
-    unit: str  # as in `tables.Column`
-    values: Array  # (n,), or (n, …); with a committee (n, members, …)
-    committee: str | None  # "paired" with the members of the potential, "independent", or None
-    note: str  # remarks for the user, one a line
-    axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
-    fault: Reason | None = None  # makes its average invalid, however long the run is
-    divisor: int = 1  # number of atoms or molecules by which `values` were divided
-    doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
-    details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
-    sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
-    on_lattice: Callable[..., Reweighted] | None = None  # gives that the members of a lattice model
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """A name for each number in a frame, "Mo-Nb, shell 1"; empty for scalars and curves."""
-        if not self.axes or any(not isinstance(axis.values[0], str) for axis in self.axes):
-            return ()
-        combinations = product(*(axis.labels for axis in self.axes))
-        return tuple(", ".join(sorted(x, key=lambda label: " " in label)) for x in combinations)
-
-
-@dataclass(frozen=True)
-class ColumnRoles(Restorable):
-    """Names of a program's columns, by their meaning. Averages of other columns get a note.
-
-    A name in a tuple includes its components, and "name*" matches all names that begin so.
-    """
-
-    driving: str  # energy of the driving potential
-    temperature: str
-    volume: str
-    positions: tuple[str, ...]  # functions of positions, cell and composition
-    with_driving: tuple[str, ...]  # energies that contain `driving`
-    no_observable: tuple[str, ...]  # clocks, counters and variables of the thermostat
-    momenta: tuple[str, ...]  # functions that depend on momenta
-    forces: tuple[str, ...]  # functions of the forces
-    with_members: tuple[str, ...] = ()  # energies that contain the members' energy, but no bias
-    energies: tuple[str, ...] = ()  # columns that are energies even if in atomic units or kelvin
-    where_pressure: str = "give --input (of i-PI), or average energy and volume"
-    pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
-    accumulated: tuple[str, ...] = ()  # running averages and other functions of earlier frames
-    displacements: tuple[str, ...] = ()  # mean square displacements in Å²
-    accepted_swaps: tuple[str, ...] = ()  # running counts
-    point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
-    wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
-    inherited: tuple[str, ...] = ()  # columns that have their roles from what they are made of
-    block_averages: tuple[str, ...] = ()  # means over several steps up to that of their row
 
 
 @dataclass(frozen=True)
@@ -445,7 +390,7 @@ class Run(Restorable):
             if driving or not is_one_of(column.name, others):
                 names += [
                     part.name
-                    for part in _components(column)
+                    for part in split_components(column)
                     if fluctuates(part) and (driving or not self.share(part))
                 ]
         return list(dict.fromkeys(names))
@@ -472,7 +417,7 @@ class Run(Restorable):
         if self.fluctuation(name) or (components and not self.table.has(name)):
             return components or [name]
         column = self._column(name)
-        parts = _components(column)
+        parts = split_components(column)
         if parts[0] is column:
             return [name]
         return [part.name for part in parts if fluctuates(part)] or [parts[0].name]
@@ -617,7 +562,7 @@ class Run(Restorable):
         if match is None:
             return self.table.column(name)
         column = self.table.column(match[1])
-        parts = _components(column)
+        parts = split_components(column)
         if parts[0] is column or int(match[2]) >= len(parts):
             raise QuorumError(
                 f"{self.table.path}: column {match[1]} has {len(parts)} components, expected an "
@@ -667,17 +612,3 @@ def positive_temperature(temperature_K: float) -> float:
     if not temperature_K > 0 or not np.isfinite(temperature_K):
         raise QuorumError(f"temperature: got {temperature_K:g} K, expected a positive number of K")
     return float(temperature_K)
-
-
-def _components(column: Column) -> list[Column]:
-    """Split a vector into columns, unless its components are members."""
-    if column.values.ndim == 1 or column.committee:
-        return [column]
-    parts = enumerate(column.values.T)
-    return [replace(column, name=f"{column.name}[{k}]", values=values) for k, values in parts]
-
-
-def is_one_of(name: str, names: tuple[str, ...]) -> bool:
-    """True if the name of a column matches a tuple of `ColumnRoles`."""
-    base = re.split(r"[(\[]", name)[0]
-    return any(w in (base, name) or (w[-1:] == "*" and base.startswith(w[:-1])) for w in names)

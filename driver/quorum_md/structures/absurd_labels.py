@@ -13,7 +13,7 @@ import numpy as np
 from ase import Atoms
 
 from ..base.arrays import Array, Integers
-from ..neighbours import NeighborList, periodic_box
+from ..neighbours import find_pairs
 from ..units import EV_A3_GPA
 from .consistency import get_stress_tensor, is_sound
 from .labels import groups_of
@@ -85,8 +85,7 @@ def _measure_scatter(deviations: Array) -> float:
 
 def _measure_contacts_A(atoms: Atoms, elements: Integers) -> Array:
     """Return the distances (N, S) of each atom from the nearest one of each element."""
-    neighbours = NeighborList(cutoff=_REACH_A, full_list=True, n_threads=1)
-    i, j, distances_A = neighbours.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
+    i, j, distances_A = find_pairs(atoms, _REACH_A)
     contacts_A = np.full((len(atoms), len(elements)), _REACH_A)
     np.minimum.at(contacts_A, (i, np.searchsorted(elements, atoms.numbers[j])), distances_A)
     return contacts_A

@@ -11,7 +11,7 @@ from fnmatch import fnmatch
 from functools import lru_cache, partial
 from itertools import takewhile
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from ..base.checks import ATOM_TYPES
 from ..base.elements import atomic_number, element_of_mass
@@ -180,4 +180,5 @@ def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
     return masses
 
 
-__getattr__ = partial(find_moved_name, __name__)  # for the functions that pickled runs name
+if not TYPE_CHECKING:  # for the names that pickles seek in this module
+    __getattr__ = partial(find_moved_name, __name__)

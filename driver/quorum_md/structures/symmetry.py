@@ -66,22 +66,22 @@ def _symmetry(given: Any, tolerance_A: float) -> Symmetry:
 
 def primitive_of(unit: Atoms) -> Atoms:
     """A primitive cell of a crystal, in the same orientation."""
-    import spglib
-
-    given: Any = unit.cell.array, unit.get_scaled_positions(), unit.numbers
-    with _quiet_spglib():
-        given = spglib.standardize_cell(given, True, no_idealize=True, symprec=1e-3) or given
-    return Atoms(given[2], scaled_positions=given[1], cell=given[0], pbc=True)
+    return _standardise(unit, to_primitive=True, no_idealize=True, symprec=1e-3)
 
 
 def idealise(cell: Atoms, tolerance_A: float) -> Atoms:
     """Return the conventional cell with the exact symmetry that a crystal nearly has."""
+    return _standardise(cell, symprec=tolerance_A)
+
+
+def _standardise(cell: Atoms, **options: Any) -> Atoms:
+    """Return the cell of spglib's `standardize_cell`, or the given one if that fails."""
     import spglib
 
     given: Any = cell.cell.array, cell.get_scaled_positions(), cell.numbers
     with _quiet_spglib():
-        given = spglib.standardize_cell(given, symprec=tolerance_A) or given
-    return Atoms(given[2], scaled_positions=given[1], cell=given[0], pbc=True)
+        vectors_A, scaled, numbers = spglib.standardize_cell(given, **options) or given
+    return Atoms(numbers, scaled_positions=scaled, cell=vectors_A, pbc=True)
 
 
 def list_orbits(unit: Atoms) -> list[tuple[int, str]]:

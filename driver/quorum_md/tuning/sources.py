@@ -2,13 +2,14 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from ..analysis import load_runs
 from ..analysis.reports import is_report
+from ..base.progress_log import logger
 from ..base.reasons import problem_in
 from ..base.run_file import command_of
 from ..diagram.file import read_diagram_file
@@ -108,7 +109,6 @@ def read_sources(
     trajectories: Sequence[Any],
     folder: Path,
     n_atoms: int,
-    tell: Callable[[str], None],
     loading: Mapping[str, Any],
     reading: Mapping[str, Any],
 ) -> Sources:
@@ -119,23 +119,19 @@ def read_sources(
             f"--trajectory: got {len(trajectories)} for {len(runs)} runs; give one for each log, "
             "i-PI input or record, in their order"
         )
-    diagrams = {
-        path: _diagram(layer, path, folder, n_atoms, tell) for path in files if path not in runs
-    }
+    diagrams = {path: _diagram(layer, path, folder, n_atoms) for path in files if path not in runs}
     positions = {run: [own] for run, own in zip(runs, trajectories, strict=False)}
     return Sources(layer, runs, diagrams, positions, loading, reading)
 
 
-def _diagram(
-    layer: LastLayer, source: str, folder: Path, n_atoms: int, tell: Callable[[str], None]
-) -> PhaseEnsembles:
+def _diagram(layer: LastLayer, source: str, folder: Path, n_atoms: int) -> PhaseEnsembles:
     path = _find_run_file(layer, source) if is_report(source) else source
     if (command := command_of(path)) != "phases":
         found = f"is for `quorum {command}`" if command else "has no table [phases]"
         raise QuorumError(f"{path}: {found}; give the run file of `quorum phases`")
     own = folder_of_cells(folder / f"of-{layer.file.digest[:8]}" / Path(path).stem, n_atoms)
     try:
-        cells = small_cells(path, own, n_atoms, tell, runs_supercells=False)
+        cells = small_cells(path, own, n_atoms, logger.info, runs_supercells=False)
     except NoCells as error:
         fact = problem_in(error).fact
         raise QuorumError(f"{path}: {fact}; tune averages of runs of its phases") from None

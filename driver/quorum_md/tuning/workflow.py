@@ -18,6 +18,7 @@ from ..base.checks import WORKERS, at_least, at_most
 from ..base.files import CONTINUE, STOPPED, fingerprint, write_atomically, writing
 from ..base.model_notes import listed, targets_in
 from ..base.outputs import DerivedModelFile, check_outputs
+from ..base.progress_log import listening, logger
 from ..base.tables import PathLike
 from ..diagram import Transition
 from ..errors import QuorumError
@@ -48,7 +49,6 @@ def confirmed(
     model: Path,
     path: Path,
     ranks: int,
-    tell: Callable[[str], None],
 ) -> list[Transition]:
     """Run a diagram again with another model, by the run file `path`; returns these transitions.
 
@@ -59,7 +59,7 @@ def confirmed(
     with writing(path.parent, CONTINUE):
         path.parent.mkdir(exist_ok=True)
     write_atomically(path, _write_run_file(diagram, responses, model, path.parent))
-    code = run_as_child(path, ranks, tell)
+    code = run_as_child(path, ranks)
     if code == STOPPED:
         raise KeyboardInterrupt
     if code:
@@ -177,17 +177,18 @@ def tune(
     at_least("--ranks", ranks)
     at_most("--ranks", ranks, WORKERS, advice="give the number of cores")
     check_outputs({"model": str(model), "out": (file := DerivedModelFile(out))})
-    wanted, tell = read_targets(targets), tell or (lambda _: None)
+    wanted = read_targets(targets)
     layer, labelled = LastLayer(model), {x: _labelled(x) for x in _as_list(data)}
     for frames in labelled.values():
         layer.file.check(frames)
     loading = {"discard": discard, "temperature_K": temperature_K}
-    own = _as_list(sources), files_by_run(trajectories), Path(folder), n_atoms, tell
-    known = read_sources(layer, *own, loading, reading or {})
+    own = _as_list(sources), files_by_run(trajectories), Path(folder), n_atoms
+    with listening(tell):
+        known = read_sources(layer, *own, loading, reading or {})
     responses = known.responses(wanted)
     trials = Trials(layer, responses, known.ensembles, labelled)
     n_runs = n_confirmations if known.diagrams else 0
-    with ExitStack() as stack:
+    with listening(tell), ExitStack() as stack:
         root = Path(folder if n_runs else stack.enter_context(TemporaryDirectory()))
         changes = np.array([x.value - x.before.mean for x in responses])
         for number in range(1, max(n_runs, 1) + 1):
@@ -197,10 +198,10 @@ def tune(
             tuned = _expected(responses, step)
             if not n_runs:
                 break
-            tell(
+            logger.info(
                 f"{path.parent}: confirming with the tuned model, run {number} of {n_runs} at most"
             )
-            tuned = _with_new_runs(known, responses, tuned, path, ranks, tell)
+            tuned = _with_new_runs(known, responses, tuned, path, ranks)
             if all(x.is_reached for x in tuned if x.confirmed):
                 break
             changes = corrected(changes, tuned)
@@ -270,16 +271,15 @@ def _with_new_runs(
     tuned: Sequence[Tuned],
     model: Path,
     ranks: int,
-    tell: Callable[[str], None],
 ) -> list[Tuned]:
     tuned = [*tuned]
     for source, own in known.diagrams.items():
         rows = [k for k, x in enumerate(responses) if x.source == source]
         path, chosen = _run_file(model.parent, known, source), [responses[k] for k in rows]
-        found = confirmed(own.cells.diagram, chosen, model, path, ranks, tell)
+        found = confirmed(own.cells.diagram, chosen, model, path, ranks)
         for k, transition in zip(rows, found, strict=True):
             tuned[k] = replace(tuned[k], confirmed=transition)
-            tell(f"{tuned[k].name}: {transition}; the target is {tuned[k].target:g}")
+            logger.info(f"{tuned[k].name}: {transition}; the target is {tuned[k].target:g}")
     return tuned
 
 

@@ -20,11 +20,12 @@ from ..base.reasons import Problem
 from ..base.tables import PathLike
 from ..errors import QuorumError, few
 from ..observables import MOVING, RECIPES, Trajectory
+from ..runs.columns import Observable, is_one_of
 from ..runs.conditions import Trait
 from ..runs.ensemble_checks import work_ratio
 from ..runs.pool import check_models, pooled
 from ..runs.read import kind_of
-from ..runs.run import Observable, Run, is_one_of
+from ..runs.run import Run
 from ..units import EV_A3_BAR, ipi_unit
 from .beads import KINETIC, BeadSample, read_beads
 from .frames import RunFrames, driving_model

@@ -17,7 +17,7 @@ import numpy as np
 from ase import Atoms
 
 from ..averages import MeltingPoint
-from ..averages.free_energy import SHIFT_DOUBTFUL
+from ..averages.melting import SHIFT_DOUBTFUL
 from ..base.reasons import VERDICTS, Kind, Reason
 from ..base.tables import PathLike
 from ..diagram.reference import judge_electrons
@@ -50,7 +50,7 @@ from .reference_terms import (
 from .results import Verification, Verified, corrected, verification_of
 from .sample import Sample
 from .shifts import Shift
-from .single_points import Dft, check_request, frames_wanted, is_code, verified
+from .single_points import check_request, frames_wanted, verified, wrap_code
 from .small_run import Judged, added, error_of_size, per_atom
 
 # --------------------------------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def verify_melting_point(
     Raises:
         QuorumError: as `verify`; no melting point; a cell that does not stay in its phase.
     """
-    dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
+    dft = wrap_code(dft, folder)
     check_request(dft, n, error, most)
     phases = _phases(pin, n_atoms, folder, tell)
     judge = partial(_judge, phases)

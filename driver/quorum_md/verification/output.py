@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from ..averages.result import is_bound, rounded
+from ..averages.result_rows import name_rows
 from ..base.text_table import aligned
 from ..base.unit_symbols import split_per
 from ..diagram import TieLine, Transition
@@ -166,7 +167,6 @@ def draw_fit(ax: Axes, verification: Verification) -> None:
 # --------------------------------------------------------------------------------------------------
 # The results of a verification as a table with notes.
 
-_MOST_PARTS = 120  # named numbers that are printed
 _WRAP = textwrap.TextWrapper(
     98, subsequent_indent="    ", break_on_hyphens=False, break_long_words=False
 )
@@ -228,7 +228,7 @@ def _rows(title: str, result: Verified) -> list[list[str]]:
             row[1] = f"< {row[1]}"
     if not np.ndim(result.mean):
         return [[title, *cells[0], result.verdict]]
-    names = result.origin.parts if len(numbers) <= _MOST_PARTS else ()
+    names = name_rows(result)
     head = [title, "", "", "" if names else "see --json", "", "", result.verdict]
     return [
         head,

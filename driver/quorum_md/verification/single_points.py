@@ -18,6 +18,7 @@ from ase import Atoms
 from ..base import checks
 from ..base.checks import at_least, at_most, expect
 from ..base.files import CONTINUE, lock, writing
+from ..base.progress_log import listening
 from ..base.tables import PathLike
 from ..errors import QuorumError, warn
 from ..models.dft.code import Code
@@ -202,6 +203,11 @@ def check_mesh(mesh: Sequence[int]) -> None:
     at_most("--k-points", math.prod(mesh), checks.K_POINTS, "points")
 
 
+def wrap_code(dft: Any, folder: PathLike = Dft.folder) -> Any:
+    """Return a `Dft` for a text that names a calculator or a command; anything else as it is."""
+    return Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
+
+
 def check_request(
     dft: Any,
     n: int,
@@ -214,7 +220,7 @@ def check_request(
     expect(error is None or 0 < error < math.inf, "--error", error, "an error in its unit")
     expect(error is None or most >= n, "--most", most, f"at least -n, which is {n}")
     check_mesh(k_points)
-    dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
+    dft = wrap_code(dft)
     if isinstance(dft, Dft):
         dft._code().check(Path(dft.folder).resolve() / "dft" / "name")
         dft._code().check_import()
@@ -278,7 +284,7 @@ def verified(
     The error of the k-points is measured for a transition, if a `Dft` gives them.
     The other arguments are those of `verify`, after `check_request`.
     """
-    dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
+    dft = wrap_code(dft)
     if not (isinstance(dft, Dft) or callable(dft) or hasattr(dft, "get_potential_energy")):
         verification = _judged(samples, judge, take(samples, dft)).with_aim(error)
         has_failures = any(sample.failed for sample in samples)
@@ -308,9 +314,9 @@ def verified(
     folder = Path(dft.folder).resolve()
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)
-    with lock(folder / ".lock"):
+    with lock(folder / ".lock"), listening(tell or warn):
         store = Store(folder)
-        labeller = Labeller(reference, store, tell=tell or warn)
+        labeller = Labeller(reference, store)
 
         def compute(structures: Sequence[Atoms], n_spare: int) -> list[Atoms]:
             _check_same_mesh(store, [x for x in structures if x.info[PURPOSE] != FINER_MESH])

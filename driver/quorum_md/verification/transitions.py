@@ -33,7 +33,7 @@ from .correction import fit_correction
 from .phase_cells import Place, SmallCells, Start, small_starts
 from .results import Verification, Verified, verification_of
 from .sample import Sample
-from .single_points import Dft, check_request, frames_wanted, is_code, verified
+from .single_points import check_request, frames_wanted, verified, wrap_code
 
 # --------------------------------------------------------------------------------------------------
 # The results of a corrected diagram as `Verified`: each beside that of the model.
@@ -141,7 +141,7 @@ def verify_transitions(
     Raises:
         QuorumError: as `verify`; no transition, or none whose cells stay in their phases.
     """
-    dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
+    dft = wrap_code(dft, folder)
     check_request(dft, n, error, most)
     if isinstance(dft, str | os.PathLike | list | tuple):
         _check_pressure(phases, folder_of_cells(folder, n_atoms))

@@ -15,10 +15,11 @@ from ...averages.positions import overlap_of
 from ...base.arrays import Array
 from ...base.checks import nearest
 from ...errors import QuorumError
+from ...runs.columns import Observable
 from ...runs.curves import PRESSURE, TEMPERATURE, PooledCurve, Scanned
 from ...runs.overlaps import Group
 from ...runs.pool import check_pool, pool_group, pooled_order
-from ...runs.run import Observable, Run
+from ...runs.run import Run
 from ..per import Per
 from ..sections import observables_of
 from ..trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories

@@ -6,10 +6,10 @@ from typing import Any
 import numpy as np
 
 from ...averages.result import Result, rounded
+from ...averages.result_rows import format_numbers, name_rows
 from .content import Row, Table
 
 Titled = tuple[str, Result]
-_MOST_NAMED, _MOST_UNNAMED = 120, 12  # numbers of one result that get a row each
 _OF_ERRORS = (
     "The sampling error is one standard error. The model error is the standard deviation over the "
     "members of the committee; “<” marks an upper bound, and “–” a number that is not known."
@@ -49,8 +49,8 @@ def _columns(numbers: dict[str, Any], *keys: str) -> Iterator[tuple[float, ...]]
 
 
 def _cells(numbers: dict[str, Any]) -> list[list[str]]:
-    rows = _columns(numbers, "mean", "sampling_error", "model_error", "model_error_bound")
-    return [[*rounded(*row)] if np.isfinite(row[0]) else ["–"] * 3 for row in rows]
+    keys = "mean", "sampling_error", "model_error", "model_error_bound"
+    return format_numbers(*(numbers[key] for key in keys))
 
 
 def _cells_of_dft(numbers: dict[str, Any]) -> list[list[str]]:
@@ -69,23 +69,9 @@ def _rows(
     judged = result.verdict, result.reasons
     if len(cells) == 1:
         return [Row([title, *cells[0], result.unit], *judged)]
-    names = _names_of_parts(result)
+    names = name_rows(result)
     title += "" if names else f" ({len(cells)} numbers, which --json has)"
     own_units = (axis["units"] for axis in result.origin.axes if axis.get("units"))
     units = next(own_units, [result.unit] * len(cells))
     parts = (Row([name, *row, unit]) for name, row, unit in zip(names, cells, units, strict=False))
     return [Row([title, *[""] * (n_cells + 1)], *judged), *parts]
-
-
-def _names_of_parts(result: Result) -> list[str]:
-    """The name of each number of a result; none if they are too many for a table."""
-    origin, size = result.origin, np.size(result.mean)
-    if origin.parts and size <= _MOST_NAMED:
-        return [*origin.parts]
-    places = np.ndindex(np.shape(result.mean)) if size <= _MOST_UNNAMED else ()
-    return [", ".join([*map(_place_on, origin.axes, place)] or map(str, place)) for place in places]
-
-
-def _place_on(axis: Any, k: int) -> str:
-    value = axis["values"][k]
-    return value if isinstance(value, str) else f"{axis['name']} = {value:g} {axis['unit']}".strip()

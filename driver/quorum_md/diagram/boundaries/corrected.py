@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ...averages.free_energy import SHIFT_DOUBTFUL
+from ...averages.melting import SHIFT_DOUBTFUL
 from ...base.arrays import Array
 from ...base.reasons import Kind, Reason, doubted
 from ...units import BOLTZMANN_EV_K

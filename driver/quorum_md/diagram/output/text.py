@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import numpy as np
 
-from ...averages.result import Result, rounded
+from ...averages.result import Result
+from ...averages.result_rows import format_rows
 from ...averages.verdict import worst
 from ...base.reasons import Reason, Sentence
 from ...base.text_table import aligned
@@ -35,10 +36,7 @@ _ERRORS = "± sampling", "± model"
 
 def format_result(result: Result, factor: float = 1.0) -> list[str]:
     """Return a number and its two errors, rounded."""
-    if not np.isfinite(result.mean):
-        return ["–"] * 3
-    numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
-    return [*rounded(*(factor * float(x) for x in numbers))]
+    return format_rows(result, factor)[0]
 
 
 def format_diagram(

@@ -23,6 +23,7 @@ from ase import Atoms
 from numpy.random import Generator
 
 from ...base.files import CONTINUE, lock, writing
+from ...base.progress_log import listening, logger
 from ...base.remedies import worded
 from ...base.run_file import has_teacher
 from ...errors import QuorumError, progress
@@ -69,16 +70,17 @@ def learn(
         0 if the average is known as well as asked for, 3 if the budget is spent before, 4 if a
         person is needed. Starting again goes on.
     """
-    if has_teacher(path):
-        return run_diagram(path, executor, tell)
-    file = read_learn(path)
-    plan = make_plan(file)
-    if not Folder(file).is_done:
-        check_programs(file)
-    with writing(file.folder, CONTINUE):
-        file.folder.mkdir(parents=True, exist_ok=True)
-    with lock(file.folder / LOCK):
-        return AverageLoop(file, plan, executor, tell).run()
+    with listening(tell):
+        if has_teacher(path):
+            return run_diagram(path, executor)
+        file = read_learn(path)
+        plan = make_plan(file)
+        if not Folder(file).is_done:
+            check_programs(file)
+        with writing(file.folder, CONTINUE):
+            file.folder.mkdir(parents=True, exist_ok=True)
+        with lock(file.folder / LOCK):
+            return AverageLoop(file, plan, executor).run()
 
 
 def least_calculations(goal: Goal) -> int:
@@ -96,12 +98,10 @@ def least_calculations(goal: Goal) -> int:
 class AverageLoop(Loop):
     """The loop for the averages and temperatures of learn.toml."""
 
-    def __init__(
-        self, file: LearnFile, plan: Plan, executor: Executor | None, tell: Callable[[str], None]
-    ) -> None:
-        super().__init__(file, tell, end_of(file))
+    def __init__(self, file: LearnFile, plan: Plan, executor: Executor | None) -> None:
+        super().__init__(file, end_of(file))
         self.settings = file.settings
-        self.folder = Folder(file, executor, self.end, tell)
+        self.folder = Folder(file, executor, self.end)
         self.state, self.goal = self.folder.rounds, goal_of(plan, self.folder)
 
     @property
@@ -151,13 +151,13 @@ class AverageLoop(Loop):
     def begin(self) -> None:
         """Make ready for rounds: the engine, earlier results, and the volume of the crystal."""
         self.prepare(self.settings.run.engine == "lammps")
-        self.tell(f"{self.settings.average.aim}; {self.goal.plan.runs_in_words}")
+        logger.info(f"{self.settings.average.aim}; {self.goal.plan.runs_in_words}")
         for line in [
             *describe_alloy(self.file),
             *self.goal.method_lines,
             *self.goal.describe_reference(),
         ]:
-            self.tell(line)
+            logger.info(line)
         self.goal.relax()
 
     # --- A round ----------------------------------------------------------------------------------
@@ -267,7 +267,7 @@ class AverageLoop(Loop):
     ) -> list[Atoms]:
         """Structures for DFT from short runs of small cells; `path` keeps them."""
         if not path.exists():
-            self.tell(f"  making {len(all_wanted)} structures for DFT, by short runs")
+            logger.info(f"  making {len(all_wanted)} structures for DFT, by short runs")
             potential, structures = load_potential(model), []
             conditions, kinds = self._conditions(potential), {x.kind for x in all_wanted}
             by_kind = {kind: self.goal.small_cells(potential, kind) for kind in kinds}
@@ -334,7 +334,7 @@ class AverageLoop(Loop):
         model = model_of(self.file.folder, len(state.rounds))
         given = model, (potential := load_potential(model)), self._conditions(potential)
         if record.stage == BEGUN:
-            self.tell(f"verifying round {len(state.rounds)}")
+            logger.info(f"verifying round {len(state.rounds)}")
             try:
                 study = self.goal.study(*given, state.newest())
             except NotCovered as error:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
 from typing import Any
 
 import numpy as np
 
 from ...base.checks import duration_words
 from ...base.files import STOPPED
+from ...base.progress_log import logger
 from ...base.reasons import without_advice
 from ...base.remedies import worded
 from ...errors import QuorumError, few
@@ -28,17 +28,15 @@ from .state.folder import Folder
 from .state.rounds import Value, read_rounds
 from .state.verified import DftValue
 
-Tell = Callable[[str], None]
 
-
-def status(file: LearnFile, tell: Tell) -> int:
+def status(file: LearnFile) -> int:
     """Show all rounds, and what is next; returns the exit code."""
     folder = Folder(file)
     rounds = read_rounds(file, folder.rounds.dft)
     for number in range(len(rounds.rounds)):
-        tell("\n".join(rounds.lines(number)))
+        logger.info("\n".join(rounds.lines(number)))
     next_step = [] if is_active(file.folder) else [folder.sentence()]
-    tell("\n".join([*describe_alloy(file), *describe_activity(file.folder), *next_step]))
+    logger.info("\n".join([*describe_alloy(file), *describe_activity(file.folder), *next_step]))
     return MET if folder.is_done else STOPPED
 
 
@@ -82,7 +80,7 @@ def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
 
 
 @worded(REMEDIES)
-def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
+def check(file: LearnFile, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
     plan, folder = make_plan(file), Folder(file)
     average, dft, labeller = file.settings.average, file.settings.dft, folder.labeller
@@ -92,48 +90,54 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     kelvins = ", ".join(f"{kelvin:g}" for kelvin in average.temperatures_K)
-    tell(f"{file.path}: {average.aim} at {kelvins} K")
-    tell(f"crystal: {_cell(plan)}; {plan.runs_in_words}")
+    logger.info(f"{file.path}: {average.aim} at {kelvins} K")
+    logger.info(f"crystal: {_cell(plan)}; {plan.runs_in_words}")
     goal = goal_of(plan, folder)
     if plan.second:
-        tell(f"second crystal: {_cell(plan.second)}; DFT: {_calculations(plan.second)}")
+        logger.info(f"second crystal: {_cell(plan.second)}; DFT: {_calculations(plan.second)}")
     for line in [*describe_alloy(file), *goal.method_lines, *goal.describe_reference()]:
-        tell(line)
+        logger.info(line)
     settings = labeller.read_settings()
     names = ", ".join(settings.scripts | settings.data) or "no file"
-    tell(f"DFT: {_calculations(plan)}; its settings are in {names}")
+    logger.info(f"DFT: {_calculations(plan)}; its settings are in {names}")
     if folder.labels.frames and (changes := labeller.changes()):
-        tell(f"{few(changes)}: has changed; the next start compares one result, and may refuse it")
+        logger.info(
+            f"{few(changes)}: has changed; the next start compares one result, and may refuse it"
+        )
     if file.settings.run.engine == "lammps" and not plugin.is_built():
-        tell("LAMMPS: the first start builds pair_style quorum")
+        logger.info("LAMMPS: the first start builds pair_style quorum")
     n_done = 0 if folder.begins_anew else folder.labels.n_done
     n_least, n_most = least_calculations(goal), dft.calculations - n_done
     if with_dft:
         try:
-            seconds = _try_dft(folder, plan, tell)
+            seconds = _try_dft(folder, plan)
         except NeedsPerson as error:
-            tell(f"needs manual action: {error}")
+            logger.info(f"needs manual action: {error}")
             return PERSON
         finally:
             labeller.close()
         times = [
             duration_words(np.ceil(n / dft.at_once) * seconds) for n in (n_least, max(0, n_most))
         ]
-        tell(
+        logger.info(
             f"time of DFT, {dft.at_once} at once: {times[0]} for the {n_least} calculations that "
             f"are needed at least, {times[1]} for all that are allowed"
         )
     if goal.n_verifying and not folder.is_done:
         n_all = n_done + max(0, n_least - N_CHECKED) + goal.n_verifying
         text = f"verification: {goal.n_verifying} calculations of {len(plan.checked)} atoms"
-        tell(text if n_all <= dft.calculations else f"{text}; allow {n_all} or more in all for it")
+        logger.info(
+            text if n_all <= dft.calculations else f"{text}; allow {n_all} or more in all for it"
+        )
     if n_least > max(0, n_most):
-        tell(
+        logger.info(
             f"budget: {dft.calculations} calculations cannot reach the average; allow "
             f"{n_done + n_least} or more in [dft], and as a rule twice as many"
         )
         return STOPPED
-    tell(f"budget: {n_done} of {dft.calculations} calculations are done, {n_least} more at least")
+    logger.info(
+        f"budget: {n_done} of {dft.calculations} calculations are done, {n_least} more at least"
+    )
     return MET
 
 
@@ -156,8 +160,8 @@ def _calculations(plan: Plan) -> str:
     return f"{text}, {len(plan.cells[0].info[K_POINTS])} k-points (a mesh in {n_meshes})"
 
 
-def _try_dft(folder: Folder, plan: Plan, tell: Tell) -> float:
+def _try_dft(folder: Folder, plan: Plan) -> float:
     """Calculate a cell with displaced atoms, as most are; returns its seconds."""
     rng = np.random.default_rng(0)
     cell = plan.alloy.arranged(plan.cells[0], rng) if plan.alloy else plan.cells[0]
-    return time_calculation(folder.labeller, near_structures(cell, 3, rng)[-1], tell).seconds
+    return time_calculation(folder.labeller, near_structures(cell, 3, rng)[-1]).seconds

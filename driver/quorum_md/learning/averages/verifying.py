@@ -7,6 +7,7 @@ import math
 from ase import Atoms
 
 from ...base.checks import SINGLE_POINTS
+from ...base.progress_log import logger
 from ..common.labels import fill
 from .goals import Goal
 from .goals.study import Study
@@ -27,7 +28,7 @@ def measure(goal: Goal, study: Study, record: Record) -> list[Atoms]:
     n_paid = (dft.calculations - record.n_before) // len(samples) - goal.n_extra
     n_most = min(SINGLE_POINTS, n_paid, *(len(sample.choice) for sample in samples))
     while True:
-        goal.folder.tell(f"  DFT of {n} frames of {samples[0].n_atoms} atoms from each small run")
+        logger.info(f"  DFT of {n} frames of {samples[0].n_atoms} atoms from each small run")
         fill(study.samples, goal.for_dft, goal.folder.labels, n, goal.batch_plan)
         record.corrections = study.corrections()
         record.n_single_points = sum(len(sample.points) for sample in samples)

@@ -13,6 +13,7 @@ import numpy as np
 from ase import Atoms
 
 from ...base.files import write_atomically
+from ...base.progress_log import logger
 from ...base.run_file import InputFile
 from ...errors import QuorumError
 from ...models import load_potential
@@ -39,7 +40,6 @@ class Fitter:
 
     file: InputFile[Any]  # with the tables committee and potential of a `DiagramFile`
     fit_to: Callable[..., object]  # makes one fit, as `Loop.fit_to`
-    tell: Callable[[str], None]
     volume_A3: float  # per atom of the densest crystal
     may_have_charges: bool = False
     has_diagram: bool = False  # an earlier round has free energies, so all epochs are spent
@@ -90,7 +90,7 @@ class Fitter:
         )
         has_charges = charged < _BY_CHARGES * neutral
         write_atomically(model, paths[has_charges].read_bytes())
-        self.tell(
+        logger.info(
             f"  forces are fitted to {charged:.1%} with charges, and to {neutral:.1%} without: the "
             f"committee gets {'charges' if has_charges else 'none'}"
         )

@@ -13,7 +13,6 @@ import numpy as np
 from ase import Atoms
 
 from ...base.run_file import InputFile
-from ...errors import warn
 from ...models.dft import store
 from ...models.dft.labeller import Budget, Labeller, OtherSettings, OutOfTime
 from ...models.dft.reference import Reference
@@ -33,7 +32,6 @@ class BaseLabels(ABC):
         file: InputFile[Any],
         executor: Executor | None,
         end: float,
-        tell: Callable[[str], None] = warn,
         reference: Reference | None = None,
     ) -> None:
         self.file, self.executor, self.end = file, executor, end
@@ -49,7 +47,6 @@ class BaseLabels(ABC):
             self.store,
             Budget(dft.calculations, end),
             [file.place(name) for name in named if name],
-            tell,
             as_given,
         )
 

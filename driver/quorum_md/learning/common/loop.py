@@ -10,7 +10,7 @@ import shutil
 import time
 import warnings
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
@@ -22,6 +22,7 @@ from numpy.random import Generator
 
 from ...base.checks import duration_s, duration_words
 from ...base.files import CONTINUE, STOPPED, is_locked, read_json, write_json, writing
+from ...base.progress_log import logger
 from ...base.reasons import Kind, kind_of
 from ...base.run_file import InputFile
 from ...errors import QuorumWarning
@@ -42,18 +43,20 @@ _TRAINING_DATA = "training.extxyz"
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
 
 
-def build_plugin(tell: Callable[[str], None]) -> None:
+def build_plugin() -> None:
     """Build the plugin of LAMMPS, unless this machine has it."""
     if not plugin.is_built():
-        tell("building pair_style quorum for LAMMPS, once per machine")
+        logger.info("building pair_style quorum for LAMMPS, once per machine")
         plugin.build()
 
 
 class FittingLoop(ABC):
     """Steps until a goal is reached. Each keeps its results in files, and is not done again."""
 
-    def __init__(self, file: InputFile[Any], tell: Callable[[str], None], end: float) -> None:
-        self.file, self.tell, self.end, self._warned = file, tell, end, set[str]()
+    def __init__(self, file: InputFile[Any], end: float) -> None:
+        self.file = file
+        self.end = end
+        self._warned = set[str]()
 
     @property
     @abstractmethod
@@ -75,12 +78,16 @@ class FittingLoop(ABC):
     def leave(self) -> None:  # noqa: B027
         """Write what is due however the loop ends."""
 
+    def log(self, line: str) -> None:
+        """Write a line on the progress. A loop that several ranks run does so on one of them."""
+        logger.info(line)
+
     def run(self) -> int:
         """Steps until the goal is reached, or no more can be done; returns the exit code."""
         try:
             return self.run_steps()
         except NeedsPerson as error:
-            self.tell(f"needs manual action: {error}")
+            self.log(f"needs manual action: {error}")
             return PERSON
 
     def run_steps(self) -> int:
@@ -92,7 +99,7 @@ class FittingLoop(ABC):
                 self.begin()
             while not self.is_done:
                 if lines := self.step():
-                    self.tell("\n".join(lines))
+                    self.log("\n".join(lines))
         except Submitted:
             raise
         except OutOfTime:
@@ -128,8 +135,8 @@ class FittingLoop(ABC):
         from ...models.density.training import Training
 
         self.in_time()
-        self.tell(f"  fitting {path.parent.name}/{path.name} to {len(training)} structures")
-        with telling_warnings(self.tell, self._warned):
+        logger.info(f"  fitting {path.parent.name}/{path.name} to {len(training)} structures")
+        with telling_warnings(self._warned):
             result = fit_potential(
                 training,
                 held_out=held_out or None,
@@ -166,13 +173,13 @@ class Loop(FittingLoop):
         finally:
             self.labels.labeller.close()
         self._write_training_data()
-        self.tell(self.sentence())
+        self.log(self.sentence())
         return code
 
     def prepare(self, needs_lammps: bool) -> None:
         """Build the plugin, and compare earlier results with the settings of DFT."""
         if needs_lammps:
-            build_plugin(self.tell)
+            build_plugin()
         if self.labels.n_left > 0:  # new results will stand beside the earlier ones
             try:
                 name = f"results: {self.file.settings.dft.results}"
@@ -217,7 +224,7 @@ def largest_spread_eV(potential: Potential, frames: Sequence[Atoms]) -> float:
 
 
 @contextmanager
-def telling_warnings(tell: Callable[[str], None], told: set[str]) -> Iterator[None]:
+def telling_warnings(told: set[str]) -> Iterator[None]:
     """Tell each warning of a fit that is not yet in `told`, unless further rounds answer it."""
 
     def show(message: Warning | str, *_: Any, **__: Any) -> None:
@@ -225,7 +232,7 @@ def telling_warnings(tell: Callable[[str], None], told: set[str]) -> Iterator[No
         kinds = map(kind_of, getattr(message, "args", ()))
         if key not in told and Kind.FEW_SINGLE_POINTS not in kinds:
             told.add(key)
-            tell(f"  warning: {message}")
+            logger.info(f"  warning: {message}")
 
     with warnings.catch_warnings():
         warnings.simplefilter("always", QuorumWarning)

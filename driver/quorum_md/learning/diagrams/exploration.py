@@ -7,8 +7,7 @@ reference computes some of its frames in one batch, and verifies the committee i
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from dataclasses import replace
 from functools import cached_property
 
@@ -16,6 +15,7 @@ import numpy as np
 from ase import Atoms
 
 from ...base.files import CONTINUE, writing
+from ...base.progress_log import logger, rewording
 from ...diagram.boundaries.hull import measure_above_hull_eV
 from ...models.dft.code import name_method
 from ...models.dft.guards import check_cutoff
@@ -40,7 +40,7 @@ from .cell_runs import n_runs_of
 from .cells import n_first_of
 from .crystals import Static, build_two_shapes, build_volume_scan, check_shapes
 from .input import DiagramFile, make_start_file
-from .loop import DiagramLoop, Tell
+from .loop import DiagramLoop
 from .state import NEEDS_DATA, Round
 from .transfer import Transfer
 
@@ -50,17 +50,17 @@ _N_PERFECT = 7  # calculations for the tests of cutoff and k-points
 
 
 def make_loop(
-    file: DiagramFile, search: Search, reference: Reference, tell: Tell, end: float = math.inf
+    file: DiagramFile, search: Search, reference: Reference, end: float = math.inf
 ) -> DiagramLoop:
     """Return the loop of a run file whose search has ended."""
     kind = ExploredLoop if file.settings.dft.start else DiagramLoop
-    return kind(search, reference, tell, end, file)
+    return kind(search, reference, end, file)
 
 
-def tell_as_start(file: DiagramFile, tell: Tell) -> Tell:
-    """Return a function for the progress of `start`, which has its name in place of "DFT"."""
+def naming_start(file: DiagramFile) -> AbstractContextManager[None]:
+    """Return a context whose progress has the name of `start` in place of "DFT"."""
     name = name_method(make_reference(make_start_file(file)).calculator_name, ())
-    return lambda text: tell(text.replace("DFT", name))
+    return rewording(lambda text: text.replace("DFT", name))
 
 
 class _Explorer(DiagramLoop):
@@ -85,14 +85,13 @@ class ExploredLoop(DiagramLoop):
     def explorer(self) -> DiagramLoop:
         """The loop of the cheap model."""
         file = make_start_file(self.search.file)
-        tell = tell_as_start(self.file, self.tell)
-        return _Explorer(self.search, make_reference(file), tell, self.end, file)
+        return _Explorer(self.search, make_reference(file), self.end, file)
 
     @cached_property
     def statics(self) -> list[Static]:
         """The perfect crystals at the volumes of the cheap model."""
         self.explorer.labels.only_kept = self.labels.only_kept
-        with closing(self.explorer.labels.labeller):
+        with naming_start(self.file), closing(self.explorer.labels.labeller):
             return self.explorer.statics
 
     def count_calculations(self) -> tuple[int, int, int]:
@@ -104,8 +103,10 @@ class ExploredLoop(DiagramLoop):
         self.explorer.file.folder.mkdir(exist_ok=True)
         if not self.explorer.is_done:
             verb = "resumes its exploration" if self.explorer.state.rounds else "explores first"
-            self.tell(f"{self.settings.dft.start} {verb}, outside the budget")
-        if self.explorer.run_steps() != MET:
+            logger.info(f"{self.settings.dft.start} {verb}, outside the budget")
+        with naming_start(self.file):
+            code = self.explorer.run_steps()
+        if code != MET:
             raise OutOfTime
         self.state.n_atoms = self.settings.dft.atoms or USUAL_ATOMS
         self.state.is_quick = False
@@ -181,7 +182,7 @@ class ExploredLoop(DiagramLoop):
         above_eV = measure_above_hull_eV([x.fraction for x in crystals], heights_eV)
         pairs = [*zip(crystals, 1e3 * np.array(above_eV), strict=True)]
         listed = ", ".join(f"{x.name} {above_meV:.0f}" for x, above_meV in pairs)
-        self.tell(f"  above the hull of {self.method}, in meV per atom: {listed}")
+        logger.info(f"  above the hull of {self.method}, in meV per atom: {listed}")
         # the default bounds it, so that following the advice does not call for further crystals
         table = self.settings.search
         limit_meV = min(table.above_hull_meV, type(table).above_hull_meV) + 1e-6
@@ -206,7 +207,7 @@ class ExploredLoop(DiagramLoop):
         cheap = {x.info[NAME]: x for x in self.explorer.frames()}
         fitted = [x for x in own if not is_held_out(x)]
         lacking = [x for x in fitted if x.info[NAME] not in cheap]
-        with closing(self.explorer.labels.labeller) as labeller:
+        with naming_start(self.file), closing(self.explorer.labels.labeller) as labeller:
             further = labeller.calculate_aside([*map(bare, lacking)], N_ATTEMPTS)
         both = cheap | {x.info[NAME]: y for x, y in zip(lacking, further, strict=True)}
         fitted = [x for x in fitted if isinstance(both[x.info[NAME]], Atoms)]
@@ -252,11 +253,11 @@ def describe_adoption(file: DiagramFile) -> str:
     return sentence if is_same else ""
 
 
-def adopt_folder(file: DiagramFile, tell: Callable[[str], None]) -> None:
+def adopt_folder(file: DiagramFile) -> None:
     """Move the work of the former reference to start/, if that is due. It survives a kill."""
     if not (sentence := describe_adoption(file)):
         return
-    tell(sentence)
+    logger.info(sentence)
     moving = file.folder / _MOVING
     own = "diagram.json labels.extxyz training.extxyz dft search round-* former-* free_energy.*"
     with writing(moving, CONTINUE):

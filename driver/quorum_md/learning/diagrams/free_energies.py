@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -13,6 +13,7 @@ from ase import Atoms
 
 from ...base.arrays import Array
 from ...base.files import STOPPED, write_atomically
+from ...base.progress_log import logger
 from ...base.reasons import Kind
 from ...diagram import Transition
 from ...diagram.boundaries.missed import extrapolate_crossing
@@ -85,7 +86,6 @@ class FreeEnergies:
     folder: Path
     statics: Sequence[Static]
     end: float  # time limit, on the clock `time.monotonic`
-    tell: Callable[[str], None]
     fits: Mapping[str, Fit]  # of the committee, by phase
 
     def rough(self, range_K: Sequence[float], is_binary: bool) -> FittedDiagram:
@@ -118,7 +118,9 @@ class FreeEnergies:
             return np.array([x.energy_eV - y.energy_eV for x, y in zip(new, old, strict=True)])
 
         if n_carried := carry_free_energies(earlier, rough, compute_gaps_eV):
-            self.tell(f"  reference free energies carried over from the last diagram: {n_carried}")
+            logger.info(
+                f"  reference free energies carried over from the last diagram: {n_carried}"
+            )
 
     def refined(self, rough: FittedDiagram, length: int = 1) -> FittedDiagram:
         """Go on until the errors leave room for the verification, or `length` times as long."""
@@ -135,7 +137,7 @@ class FreeEnergies:
     ) -> FittedDiagram:
         self._write(kelvins, errors, most_steps)
         output = self.folder / OUTPUT
-        code = run_as_child(self.folder / FILE, self.file.settings.run.ranks, self.tell)
+        code = run_as_child(self.folder / FILE, self.file.settings.run.ranks)
         if code == STOPPED:
             raise OutOfTime
         if code and is_from_outside(code, output):

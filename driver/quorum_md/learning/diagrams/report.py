@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import textwrap
-from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from typing import Any
@@ -14,6 +13,7 @@ from ase import Atoms
 
 from ...base.checks import duration_words
 from ...base.files import CONTINUE, STOPPED, lock, writing
+from ...base.progress_log import listening, logger
 from ...base.reasons import Sentence
 from ...base.text_table import aligned
 from ...diagram import Diagram
@@ -59,20 +59,21 @@ from .words import lines_of
 # The cost of the DFT of a diagram, from one calculation.
 
 
-def estimate_cost(file: DiagramFile, tell: Callable[[str], None]) -> None:
+def estimate_cost(file: DiagramFile) -> None:
     """Time a small cell with displaced atoms, and tell the cost of all; raises `NeedsPerson`."""
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     with lock(file.folder / LOCK):
-        adopt_folder(file, tell)
+        adopt_folder(file)
         search = read_search(file)
         assumed = search or _assume_one_crystal(file)
-        loop = make_loop(file if search else assumed.file, assumed, make_reference(file), tell)
+        loop = make_loop(file if search else assumed.file, assumed, make_reference(file))
         atoms = _build_trial(loop)
         with closing(Labeller(loop.reference, Store(file.folder))) as labeller:
             if labeller.code.reuse_process:  # the run loads its calculator only once
-                time_calculation(labeller, atoms, lambda _: None)
-            cost = time_calculation(labeller, atoms, tell)
+                with listening(None):
+                    time_calculation(labeller, atoms)
+            cost = time_calculation(labeller, atoms)
     _, n_small, n_finer = loop.count_calculations()
     n_equivalent = float(n_small)
     if n_finer:
@@ -81,12 +82,14 @@ def estimate_cost(file: DiagramFile, tell: Callable[[str], None]) -> None:
     core_hours = float(f"{n_equivalent * cost.core_seconds / 3600:.2g}")
     at_once = loop.reference.n_parallel
     duration = duration_words(math.ceil(n_equivalent / at_once) * cost.seconds)
-    tell(
+    logger.info(
         f"cost of DFT: about {core_hours:g} core-hours for the {n_small + n_finer} cells of "
         f"{len(atoms)} atoms, or {duration} with at_once = {at_once}; more rounds may double that"
     )
     if search is None:
-        tell("that is for one crystal and its melt; the search and each further crystal add to it")
+        logger.info(
+            "that is for one crystal and its melt; the search and each further crystal add to it"
+        )
 
 
 def _assume_one_crystal(file: DiagramFile) -> Search:
@@ -120,8 +123,6 @@ def _build_trial(loop: DiagramLoop) -> Atoms:
 # --------------------------------------------------------------------------------------------------
 # What `quorum phases` shows for a run file with [dft]: its check, its status and its results.
 
-Tell = Callable[[str], None]
-
 
 def opened(path: str) -> DiagramLoop:
     """The loop of a run file, to look at; raises `QuorumError` if its search has not ended."""
@@ -133,37 +134,39 @@ def opened(path: str) -> DiagramLoop:
         raise QuorumError(
             f"{path}: its search for crystals has not ended; run `quorum phases {path}`"
         )
-    return make_loop(file, search, make_reference(file), lambda _: None)
+    return make_loop(file, search, make_reference(file))
 
 
-def check(path: str, tell: Tell, with_dft: bool = False) -> int:
+def check(path: str, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
     file = read_diagram(path)
-    code = _check_input(file, tell)
+    code = _check_input(file)
     try:
         if with_dft:
-            estimate_cost(file, tell)
+            estimate_cost(file)
     except NeedsPerson as error:
-        tell(f"needs manual action: {error}")
+        logger.info(f"needs manual action: {error}")
         return PERSON
     return code
 
 
-def _check_input(file: DiagramFile, tell: Tell) -> int:
+def _check_input(file: DiagramFile) -> int:
     check_programs(file)
     check_codes(file, lambda code: code.check_import())
     check_named_crystals(file)
     if sentence := describe_adoption(file):
-        tell(f"{sentence} in the next run")
+        logger.info(f"{sentence} in the next run")
         return 0
     check_same_dft(file)
     if not file.settings.dft.k_length_A:
-        tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
+        logger.info(
+            "no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]"
+        )
     if read_search(file) is None:
         reference = read_file_moments(file).add_to(make_reference(file))
-        tell(describe_spin(reference, elements_in(file.settings.search.formula)))
+        logger.info(describe_spin(reference, elements_in(file.settings.search.formula)))
         for sentence in describe_coverage(reference):
-            tell(sentence)
+            logger.info(sentence)
         names = [
             x.name for x in candidates_of(file) if x.name not in file.settings.search.leave_out
         ]
@@ -175,28 +178,30 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         )
         if library := list_library(file, names):
             text += f", and screen {len(library)} of the AFLOW library"
-        tell(textwrap.fill(text, 98, subsequent_indent="  ", break_on_hyphens=False))
-        tell("the cells and the budget follow from the crystals that it finds")
+        logger.info(textwrap.fill(text, 98, subsequent_indent="  ", break_on_hyphens=False))
+        logger.info("the cells and the budget follow from the crystals that it finds")
         if any(file.folder.glob("round-*")):
-            tell(f"if the crystals or the range change, the rounds in {file.folder} are set aside")
+            logger.info(
+                f"if the crystals or the range change, the rounds in {file.folder} are set aside"
+            )
         return 0
     loop = opened(file.path)
     system, dft, state = loop.system, loop.settings.dft, loop.state
     starts = small_starts(system, dft.atoms or state.n_atoms or USUAL_ATOMS, is_tight=True)
     rows = [[x.name, str(x.n_atoms), str(len(starts[x.name].atoms))] for x in system.phases]
-    tell("\n".join(aligned([["phase", "atoms in its runs", "in a cell for DFT"], *rows])))
+    logger.info("\n".join(aligned([["phase", "atoms in its runs", "in a cell for DFT"], *rows])))
     if not (dft.atoms or state.n_atoms or dft.start):
-        tell("the cells get twice as many atoms if a calculation is quick")
+        logger.info("the cells get twice as many atoms if a calculation is quick")
     if dft.start:
-        tell(f"{dft.start} explores first; its calculations do not count towards the budget")
+        logger.info(f"{dft.start} explores first; its calculations do not count towards the budget")
     for sentence in [
         *describe_compositions(system),
         *loop.describe_reference(),
         *map(str, _outdated(loop)),
         *loop.list_warnings(),
     ]:
-        tell(sentence)
-    tell(
+        logger.info(sentence)
+    logger.info(
         f"budget: {loop.labels.n_done} of {dft.calculations} calculations are done; a diagram "
         f"takes about {loop.n_usual} in all if its first committees are good enough"
     )
@@ -220,14 +225,14 @@ def _outdated(loop: DiagramLoop) -> list[Sentence]:
     return sentences
 
 
-def status(path: str, tell: Tell) -> int:
+def status(path: str) -> int:
     """Show the search, all rounds, and what is next; returns the exit code."""
     file = read_diagram(path)
     activity = describe_activity(file.folder)
     is_running = is_active(file.folder)
     if read_search(file) is None:
         advice = "" if is_running else f"; run `quorum phases {path}`"
-        tell(
+        logger.info(
             "\n".join(
                 [*activity, f"not reached yet: the search for crystals has not ended{advice}"]
             )
@@ -235,13 +240,13 @@ def status(path: str, tell: Tell) -> int:
         return STOPPED
     loop = opened(path)
     if loop.search.relaxed:
-        tell("\n".join(loop.search.lines()))
+        logger.info("\n".join(loop.search.lines()))
     if isinstance(loop, ExploredLoop):
-        tell(loop.explorer.sentence())
+        logger.info(loop.explorer.sentence())
     for number, entry in enumerate(loop.state.rounds, 1):
-        tell("\n".join([*lines_of(loop.state, number), *entry.lines]))
+        logger.info("\n".join([*lines_of(loop.state, number), *entry.lines]))
     last = f"{loop.labels.n_done} DFT calculations are done" if is_running else loop.sentence()
-    tell("\n".join([*map(str, _outdated(loop)), *activity, last]))
+    logger.info("\n".join([*map(str, _outdated(loop)), *activity, last]))
     return loop.code_of_end if loop.is_done and not _outdated(loop) else STOPPED
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import Executor
+from contextlib import nullcontext
 from dataclasses import replace
 
 from ...base.files import CONTINUE, STOPPED, lock, write_atomically, writing
 from ...base.mpi import count_started_ranks
+from ...base.progress_log import logger
 from ...errors import QuorumError, few
 from ...models.dft.code import Code
 from ...models.dft.labeller import NeedsPerson, OutOfTime, Submitted
@@ -20,7 +22,7 @@ from ..common.loop import LOCK, MET, PERSON, end_of
 from ..common.programs import check_engine_and_folder, check_mpi, has_fix_gjf
 from ..common.tables import make_reference
 from .crystals import read_file_moments
-from .exploration import adopt_folder, describe_adoption, make_loop, tell_as_start
+from .exploration import adopt_folder, describe_adoption, make_loop, naming_start
 from .input import DiagramFile, check_named_crystals, make_start_file, read_diagram, read_search
 from .loop import DiagramLoop
 from .state import check_same_dft
@@ -63,31 +65,30 @@ def check_programs(file: DiagramFile) -> None:
 # --------------------------------------------------------------------------------------------------
 # The start of a phases.toml with [dft]: its checks, its lock, the search and then the loop.
 
-Tell = Callable[[str], None]
 _QUEUED = "queued.txt"  # the numbers of the batch jobs that the last start has left to wait for
 
 
-def run_diagram(path: str, executor: Executor | None, tell: Tell) -> int:
+def run_diagram(path: str, executor: Executor | None) -> int:
     """Run a phases.toml with [dft] to its end; returns the exit code, as `learn` does."""
-    return opened_and_run(path, executor, tell)[0]
+    return opened_and_run(path, executor)[0]
 
 
 def opened_and_run(
-    path: str, executor: Executor | None, tell: Tell, submits_only: bool = False
+    path: str, executor: Executor | None, submits_only: bool = False
 ) -> tuple[int, DiagramLoop | None]:
     """As `run_diagram`, and the loop unless it has not begun or waits for a queue.
 
     With `submits_only`, it returns as soon as a batch of calculations is in the queue.
     """
     try:
-        return run_loop(path, executor, tell, submits_only)
+        return run_loop(path, executor, submits_only)
     except NeedsPerson as error:
-        tell(f"needs manual action: {error}")
+        logger.info(f"needs manual action: {error}")
         return PERSON, None
 
 
 def run_loop(
-    path: str, executor: Executor | None, tell: Tell, submits_only: bool = False
+    path: str, executor: Executor | None, submits_only: bool = False
 ) -> tuple[int, DiagramLoop | None]:
     """As `opened_and_run`, but raises `NeedsPerson`."""
     file = read_diagram(path)
@@ -108,24 +109,25 @@ def run_loop(
         reference if start is file else make_reference(start)
     )
     if (n_ranks := max(reference.n_ranks, for_search.n_ranks)) > 1:
-        tell(f"{n_ranks} processes share the calculations of the model; at_once in [dft] sets this")
+        logger.info(
+            f"{n_ranks} processes share the calculations of the model; at_once in [dft] sets this"
+        )
     if sentence := describe_idle_cores(file):
-        tell(sentence)
+        logger.info(sentence)
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     end = end_of(file)
     with lock(file.folder / LOCK):
         (file.folder / _QUEUED).unlink(missing_ok=True)
         try:
-            adopt_folder(file, tell)
+            adopt_folder(file)
             if not is_searched:
-                tell(describe_spin(for_search, elements_in(file.settings.search.formula)))
-            search = searched(
-                start, for_search, end, tell if start is file else tell_as_start(file, tell)
-            )
-            loop = make_loop(file, search, reference, tell, end)
+                logger.info(describe_spin(for_search, elements_in(file.settings.search.formula)))
+            with nullcontext() if start is file else naming_start(file):
+                search = searched(start, for_search, end)
+            loop = make_loop(file, search, reference, end)
             for warning in loop.list_warnings():
-                tell(warning)
+                logger.info(warning)
             code = loop.run_steps()
         except Submitted as jobs:
             write_atomically(file.folder / _QUEUED, "".join(f"{x}\n" for x in jobs.args))
@@ -133,9 +135,9 @@ def run_loop(
             if jobs.args:
                 listed = f"{len(jobs.args)} DFT jobs ({few(jobs.args)})"
                 fact = f"in the queue: {listed}; when they have ended"
-            tell(f"{fact}, resume with `quorum phases {path} --submit`")
+            logger.info(f"{fact}, resume with `quorum phases {path} --submit`")
             return STOPPED, None
         except OutOfTime:
-            tell(f"stopped in the search for crystals; resume with `quorum phases {path}`")
+            logger.info(f"stopped in the search for crystals; resume with `quorum phases {path}`")
             return STOPPED, None
         return (loop.code_of_end if code == MET else code), loop

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import re
+from dataclasses import fields
 from pathlib import Path
 
 from ...base.elements import split_system
 from ...base.run_file import InputFile
 from ...errors import QuorumError
 from ...lammps.cells import COMPOUNDS
-from ...phases.execution.child import entries_of
 from ...phases.system.input import PhasesInput, PhasesPotential, PhaseTable, StateTable
 from ...phases.system.prototypes import elements_in, prototypes_of
 from ...phases.system.system import system_of
@@ -25,10 +26,7 @@ def for_formula(template: str, formula: str, structure: str, has_k_points: bool)
         template = re.sub(r"(?m)^(k_length_A|# magnetic_moments|# command) .*\n", "", template)
         template = re.sub(r"(?m) +# on this machine; or .*", "", template)
     if structure:
-        lines = [
-            f"{name} = {{ {', '.join(entries_of(x))} }}"
-            for name, x in make_lattice_phases(formula, structure).items()
-        ]
+        lines = [_format_phase(*pair) for pair in make_lattice_phases(formula, structure).items()]
         return re.sub(r"(?s)\[search\].*?\n\n", "\n".join(["[phases]", *lines, "\n"]), template)
     if is_in_percent(formula) or not any(prototypes_of(elements_in(formula))):
         raise QuorumError(
@@ -50,3 +48,10 @@ def make_lattice_phases(formula: str, structure: str) -> dict[str, PhaseTable]:
     settings = PhasesInput(PhasesPotential("model.pt"), phases, state=StateTable((1000.0, 1300.0)))
     system_of(InputFile("phases.toml", settings, Path.cwd()))  # raises if it cannot be built
     return phases
+
+
+def _format_phase(name: str, phase: PhaseTable) -> str:
+    """Return a phase on one line, as the manual writes it; tomli-w would give it a table."""
+    given = (field for field in fields(phase) if getattr(phase, field.name) != field.default)
+    entries = (f"{field.name} = {json.dumps(getattr(phase, field.name))}" for field in given)
+    return f"{name} = {{ {', '.join(entries)} }}"

@@ -10,6 +10,7 @@ from typing import Any
 from ...base.crashes import find_first_start
 from ...base.files import STOPPED, OutOfTime
 from ...base.mpi import run_on_all
+from ...base.progress_log import listening
 from ...base.run_file import has_only_model, names_one_gpu
 from ...errors import QuorumError
 from ...phases.execution.preparation import find_phases
@@ -22,11 +23,12 @@ def _tell(text: str) -> None:
     sys.stdout.flush()
 
 
+@listening(_tell)
 def _work(world: Any) -> int:
     if not sys.argv[2:]:
-        return run_with_potential(sys.argv[1], world, report=_tell, began=find_first_start())
+        return run_with_potential(sys.argv[1], world, began=find_first_start())
     try:
-        find_phases(read_phases(sys.argv[1]), world, _tell, find_first_start())
+        find_phases(read_phases(sys.argv[1]), world, find_first_start())
     except OutOfTime:
         return STOPPED
     return 0

@@ -48,7 +48,6 @@ from ..common.tables import ChoosingCommitteeTable, StartTable
 from .cell_runs import CellRunner
 from .labels import Sampler
 
-Tell = Callable[[str], None]
 # The members of a surrogate are never used, so it has the fewest that a fit allows.
 _COMMITTEE = ChoosingCommitteeTable(members=16)
 _NEIGHBOURS = 40  # within the cutoff of the surrogate, at the highest density of the labels
@@ -70,14 +69,12 @@ class SurrogateLoop(FittingLoop):
     Every rank runs the loop. All ranks share the labels and the dynamics, and the first one fits.
     """
 
-    def __init__(
-        self, file: PhasesFile, world: Any, run: Callable[..., int], tell: Tell, began: float
-    ) -> None:
+    def __init__(self, file: PhasesFile, world: Any, run: Callable[..., int], began: float) -> None:
         settings = file.settings
         limit_s = duration_s("time_limit", settings.output.time_limit)
         output = OutputTable(str(Path(settings.output.folder, SURROGATE_FOLDER)))
         of_fits: Any = _FitInput(settings.run, output)
-        super().__init__(replace(file, settings=of_fits), tell, began + limit_s)
+        super().__init__(replace(file, settings=of_fits), began + limit_s)
         self._input = file
         self._world = world
         self._alone = split_alone(world)
@@ -91,6 +88,10 @@ class SurrogateLoop(FittingLoop):
     @property
     def is_done(self) -> bool:
         return self._has_ended
+
+    def log(self, line: str) -> None:
+        if self._world.rank == 0:
+            super().log(line)
 
     def take_over(self) -> None:
         file = self._input
@@ -120,7 +121,7 @@ class SurrogateLoop(FittingLoop):
         self.rounds.fault = self.rounds.find_fault([phase.name for phase in phases])
 
     def begin(self) -> None:
-        self._on_first(lambda: build_plugin(self.tell))
+        self._on_first(build_plugin)
 
     def leave(self) -> None:
         self._locks.close()
@@ -167,7 +168,6 @@ class SurrogateLoop(FittingLoop):
         fitter = Fitter(
             self.file,
             partial(self.fit_to, last_layer=True, threads=1),
-            self.tell,
             volume_A3=min(facts["volume_at_rest_A3"] for facts in self._facts.values()),
             may_have_charges=rounds.may_have_charges,
             n_neighbours=_NEIGHBOURS,
@@ -188,7 +188,7 @@ class SurrogateLoop(FittingLoop):
         number = self.rounds.n_fitted + 1
         path = model_of(self.file.folder, number).with_name(LABELS)
         if self.rounds.fault:
-            self.tell(f"another fit follows, as {self.rounds.fault}")
+            self.log(f"another fit follows, as {self.rounds.fault}")
         if self._world.bcast(path.exists()):
             return
         system = self._system
@@ -196,7 +196,7 @@ class SurrogateLoop(FittingLoop):
             system = system_with(self._input, self._world.bcast(read_choices(self._input.folder)))
         is_refit_here = number > 1 and self._world.rank == 0
         earlier = read_fitted_diagram(self._input.path) if is_refit_here else None
-        self.tell(f"short runs of {self._potential.name} in small cells, for its surrogate")
+        self.log(f"short runs of {self._potential.name} in small cells, for its surrogate")
         with self._stop, self._open_runner(system) as runner:
             team = Team(self._world, runner, self._stop)
 
@@ -246,7 +246,7 @@ class SurrogateLoop(FittingLoop):
         folder = self._input.folder
         if sampler.meltings_K and not read_choices(folder).middles_K:
             begin_search_at(folder, choose_first_middle_K(system, [*sampler.meltings_K.values()]))
-            self.tell("beginning from {:g} to {:g} K".format(*read_choices(folder).temperatures_K))
+            self.log("beginning from {:g} to {:g} K".format(*read_choices(folder).temperatures_K))
         names = (phase.name for phase in (*system.phases, *system.candidates))
         self.rounds.may_have_charges = sampler.has_order and not system.axis
         self.rounds.phases = (*dict.fromkeys([*self.rounds.phases, *names]),)

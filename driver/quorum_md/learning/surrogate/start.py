@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from ...base.files import STOPPED, OutOfTime
+from ...base.progress_log import logger
 from ...errors import QuorumError
 from ...phases.execution.preparation import find_phases
 from ...phases.execution.runner import LammpsRunner
@@ -18,7 +19,7 @@ from ...phases.fit.fitted_diagram import FittedDiagram
 from ...phases.system.input import has_surrogate, read_phases
 from ...phases.system.surrogate_rounds import FOLDER as SURROGATE_FOLDER
 from ..common.labels import LABELS
-from .loop import SurrogateLoop, Tell
+from .loop import SurrogateLoop
 
 
 def _has_begun(folder: Path) -> bool:
@@ -32,18 +33,16 @@ def run_with_potential(
     world: Any,
     *,
     only: str | None = None,
-    report: Tell = lambda _: None,
     began: float | None = None,
     after_pass: Callable[[FittedDiagram], None] = lambda _: None,
 ) -> int:
     """Run a phases.toml without [dft] by the route that it asks for, as `phases.run` does."""
     began = time.monotonic() if began is None else began
-    run = partial(run_with, path=path, world=world, report=report, began=began)
+    run = partial(run_with, path=path, world=world, began=began)
     run = partial(run, only=only, after_pass=after_pass)
     file = read_phases(path)
-    tell = report if world.rank == 0 else lambda _: None
     if world.rank == 0 and _has_begun(file.folder):  # loading a model may take minutes
-        tell(f"resuming the run in {file.settings.output.folder}")
+        logger.info(f"resuming the run in {file.settings.output.folder}")
     if not has_surrogate(file):
         return run(LammpsRunner())
     if only is not None:
@@ -51,7 +50,7 @@ def run_with_potential(
     if not find_spec("torch"):
         raise file.error("potential", "surrogate: its fit needs PyTorch; run `pip install torch`")
     try:
-        file = find_phases(file, world, report, began)
+        file = find_phases(file, world, began)
     except OutOfTime:
         return STOPPED
-    return SurrogateLoop(file, world, run, tell, began).run()
+    return SurrogateLoop(file, world, run, began).run()

@@ -17,7 +17,7 @@ from ase.data import chemical_symbols, covalent_radii
 
 from ...base.arrays import Array
 from ...errors import QuorumError, progress
-from ...neighbours import NeighborList, periodic_box
+from ...neighbours import NeighborList, find_pairs, periodic_box
 from ...structures.lengths import MOST_GROWTH
 from ...structures.supercells import barely_repeated
 from ...units import ATOMIC_TIME_FS, BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
@@ -61,8 +61,7 @@ class HotRun:
 def nearest_A(atoms: Atoms) -> tuple[Array, Array]:
     """(N,) distance of each atom from its nearest neighbour, and (N,) its least distance over the
     sum of covalent radii. Both are infinite without a neighbour within 6 Å."""
-    neighbours = NeighborList(cutoff=6.0, full_list=True, n_threads=1)
-    i, j, d = neighbours.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
+    i, j, d = find_pairs(atoms, 6.0)
     radii, least = covalent_radii[atoms.numbers], np.full((2, len(atoms)), np.inf)
     np.minimum.at(least[0], i, d)
     np.minimum.at(least[1], i, d / (radii[i] + radii[j]))

@@ -20,7 +20,7 @@ from ase.data import covalent_radii
 from ...base.arrays import Array, Integers
 from ...base.remedies import Remedy
 from ...errors import QuorumError, warn
-from ...neighbours import NeighborList, periodic_box
+from ...neighbours import NeighborList, find_pairs, periodic_box
 from ...structures.consistency import check_label_units
 from ...structures.labels import fitted_weights
 from ..compiled import call, kernel_code
@@ -104,13 +104,10 @@ def measure_closest_distances(frames: Sequence[Atoms], atomic_types: Sequence[in
     radii; at most 1."""
     result = np.ones((len(frames), len(atomic_types)))
     reach_A = 2 * covalent_radii[list(atomic_types)].max()
-    neighbours = NeighborList(cutoff=reach_A, full_list=True, n_threads=1)
     for row, atoms in zip(result, frames, strict=True):
-        i, j, d = neighbours.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
-        radii_A, species = (
-            covalent_radii[atoms.numbers],
-            np.searchsorted(atomic_types, atoms.numbers),
-        )
+        i, j, d = find_pairs(atoms, reach_A)
+        radii_A = covalent_radii[atoms.numbers]
+        species = np.searchsorted(atomic_types, atoms.numbers)
         np.minimum.at(row, species[i], d / (radii_A[i] + radii_A[j]))
     return result
 

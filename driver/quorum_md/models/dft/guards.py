@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import resource
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, NoReturn
@@ -18,6 +18,7 @@ from ase import Atoms
 from numpy.polynomial import Polynomial
 
 from ...base.checks import duration_words
+from ...base.progress_log import logger
 from ...units import EV_A3_GPA
 from . import moments, slurm
 from .electrons import read_smearing
@@ -57,7 +58,7 @@ def check_same_energy(first: Atoms, second: Atoms, labeller: Labeller, key: str)
     if apart_meV > _SHAPES_REFUSED_MEV:
         reject_results(text, labeller)
     if apart_meV > _SHAPES_ALLOWED_MEV:
-        labeller.tell(f"warning: {text}, in another folder")
+        logger.info(f"warning: {text}, in another folder")
 
 
 def check_cutoff(
@@ -87,7 +88,7 @@ def check_cutoff(
     if abs(found.strain) > _STRAIN_REFUSED * allowed_strain and may_refuse:
         reject_results(f"{text}, or set stress = false in [dft]", labeller)
     if abs(found.strain) > allowed_strain:
-        labeller.tell(f"warning: {text} in another folder, or set stress = false in [dft]")
+        logger.info(f"warning: {text} in another folder, or set stress = false in [dft]")
 
 
 @dataclass(frozen=True)
@@ -139,13 +140,13 @@ class Cost(NamedTuple):
     core_seconds: float
 
 
-def time_calculation(labeller: Labeller, atoms: Atoms, tell: Callable[[str], None]) -> Cost:
+def time_calculation(labeller: Labeller, atoms: Atoms) -> Cost:
     """Calculate a structure, describe its result, and return its cost; raises `NeedsPerson`.
 
     The result is not kept with the others, so that the settings may still change.
     """
     folder = labeller.store.calculations / _NAME
-    tell(f"one calculation runs in {folder}")
+    logger.info(f"one calculation runs in {folder}")
     start_s = time.monotonic()
     used_s = _read_processor_time_s()
     result = labeller.calculate(atoms, _NAME)
@@ -163,7 +164,7 @@ def time_calculation(labeller: Labeller, atoms: Atoms, tell: Callable[[str], Non
         parts.append("no magnetic moments, so that a collapsed state would pass")
     if smearing := read_smearing(result):
         parts.append(str(smearing))
-    tell(f"it took {duration_words(cost.seconds)}: {', '.join(parts)}")
+    logger.info(f"it took {duration_words(cost.seconds)}: {', '.join(parts)}")
     return cost
 
 

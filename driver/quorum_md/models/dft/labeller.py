@@ -21,7 +21,8 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from ...base.files import OutOfTime as OutOfTime
-from ...errors import QuorumError, few, progress, warn
+from ...base.progress_log import logger
+from ...errors import QuorumError, few, progress
 from ...structures.absurd_labels import find_absurd_labels
 from ...structures.consistency import check_label_units
 from ...units import EV_A3_GPA
@@ -61,7 +62,6 @@ def run_batch(
     jobs: Sequence[Job],
     reference: Reference,
     left_s: Callable[[], float | None],
-    tell: Callable[[str], None],
 ) -> Generator[tuple[str, str], None, None]:
     """Run jobs, and yield the name and the problem of each one that ends.
 
@@ -81,7 +81,7 @@ def run_batch(
                         queued |= dict.fromkeys(outcome.split(), job)
                     elif isinstance(outcome, Deferred):
                         if not deferred:
-                            tell(
+                            logger.info(
                                 f"Slurm takes no more jobs now ({outcome}); the rest follows later"
                             )
                         deferred.append(job)
@@ -189,7 +189,6 @@ class Labeller:
     store: Store
     budget: Budget = Budget()
     ignored: Collection[Path] = ()  # files that scripts may name, but that are no settings
-    tell: Callable[[str], None] = warn
     # the input for a result of another run, with its k-points; None if that cannot be known
     as_input: Callable[[Atoms], Atoms | None] = bare
 
@@ -246,7 +245,7 @@ class Labeller:
         if names != self._screened:
             found = {names[k]: fault for k, fault in find_absurd_labels(frames).items()}
             for name in (x for x in found if x not in self._absurd):
-                self.tell(f"{self.store.calculations / name}: is not fitted to, as {found[name]}")
+                logger.info(f"{self.store.calculations / name}: is not fitted to, as {found[name]}")
             self._absurd = found
             self._screened = names
         return [x for x in frames if x.info[NAME] not in self._absurd]
@@ -361,7 +360,7 @@ class Labeller:
                 reference.submits_only,
             )
             jobs.append(job)
-        return run_batch(jobs, reference, (budget or self.budget).left_s, self.tell)
+        return run_batch(jobs, reference, (budget or self.budget).left_s)
 
     def _take(self, name: str, problem: str, batch: Sequence[str]) -> None:
         """Keep the result of a calculation, or the reason why there is none."""
@@ -389,17 +388,17 @@ class Labeller:
                     f"calculations failed, this one because: {error}; fix it and start again, "
                     f"which repeats those with {FAILED}"
                 ) from error
-            self.tell(f"{store.calculations / name}: left out, as {error}")
+            logger.info(f"{store.calculations / name}: left out, as {error}")
             return
         if MOMENTS in stated(result) and moments.moments_of(result) is None:
             if not self._has_warned:
-                self.tell(
+                logger.info(
                     f"{store.calculations / name}: the output has no magnetic moments, so that a "
                     "collapsed or flipped state would pass; let DFT write `magmoms`, if it can"
                 )
             self._has_warned = True
         if attempts := read_failed_attempts(store.calculations / name):
-            self.tell(f"{store.calculations / name}: has been repeated, after: {attempts[-1]}")
+            logger.info(f"{store.calculations / name}: has been repeated, after: {attempts[-1]}")
         store.add([result])
 
     def _fails_too_often(self) -> bool:
@@ -463,7 +462,7 @@ class Labeller:
         """Raise `OtherSettings` unless a kept result comes out again; `changed` may name files."""
         subject = changed or self.code.calculator
         cause = "has changed; " if changed else ""
-        self.tell(f"{subject}: {cause}computing a kept structure again, to compare")
+        logger.info(f"{subject}: {cause}computing a kept structure again, to compare")
         differences = self.compare(self.store.own or self.store.frames)
         if differences or (changed and differences is None):
             found = f"and with it {differences}" if differences else "and none can be compared"
@@ -472,7 +471,7 @@ class Labeller:
                 "another folder"
             )
         if changed:
-            self.tell(f"{changed}: the result is the same")
+            logger.info(f"{changed}: the result is the same")
 
     def confirm_earlier(self, frames: Sequence[Atoms], where: str) -> None:
         """Make sure, once, that results of another run agree with the settings of DFT."""
@@ -481,14 +480,14 @@ class Labeller:
         frames = [atoms for atoms in frames if atoms.info[NAME] not in own]
         if not frames or names & set(record.compared):
             return
-        self.tell(f"{where}: computing one of these structures again, to compare")
+        logger.info(f"{where}: computing one of these structures again, to compare")
         if differences := self.compare(frames):
             raise OtherSettings(
                 f"{where}: the settings of DFT change {differences}; use the settings that made "
                 "these results, or leave them out"
             )
         if differences is None:
-            self.tell(
+            logger.info(
                 f"{where}: none is a supercell of this crystal; their settings are not checked"
             )
         record.compared.append(frames[0].info[NAME])
@@ -519,7 +518,7 @@ class Labeller:
             self.store.record.n_compared += 1
             self.store.save_record()
         elif describe_differences(repeats, kept):
-            self.tell("the result differs; repeating it, to measure the noise of the calculator")
+            logger.info("the result differs; repeating it, to measure the noise of the calculator")
             while len(repeats) < _N_REPEATS and describe_differences(repeats, kept):
                 self.close()  # a calculator that stays loaded would answer from its cache
                 repeats.append(self.calculate(asked, name, N_ATTEMPTS))

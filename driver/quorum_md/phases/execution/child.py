@@ -1,31 +1,21 @@
 """A phases.toml that another command writes, and runs in a process of its own."""
 
-import json
 import os
 import sys
-from collections.abc import Callable, Mapping
-from dataclasses import fields, replace
+from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from ...base.crashes import repeat_after_crashes
-from ...base.run_file import InputFile
+from ...base.progress_log import logger, rewording
+from ...base.run_file import InputFile, format_run_file
 from ...lammps.process import start, watch
 from ..system.input import PhaseTable, Ranks
 from .ranks import choose_ranks
 
 _ALONE = "quorum_md.learning.surrogate.alone"  # runs a phases.toml without showing its results
 OUTPUT = "output.txt"  # of that process
-
-
-def entries_of(table: Any) -> list[str]:
-    """The keys of a table that do not have their defaults, as TOML."""
-    values = {field.name: getattr(table, field.name) for field in fields(table)}
-    return [
-        f"{field.name} = {json.dumps(values[field.name], ensure_ascii=False)}"
-        for field in fields(table)
-        if values[field.name] != field.default
-    ]
 
 
 def text_of(
@@ -36,31 +26,26 @@ def text_of(
     folder: Path,
 ) -> str:
     """A phases.toml for a folder. The files of its phases are named as in the file `source`."""
-    lines = [f"# {comment}"]
-    for title, table in tables.items():
-        lines += ["", f"[{title}]", *entries_of(table)]
-    lines += ["", "[phases]"]
+    placed = {}
     for name, phase in phases.items():
         paths: dict[str, Any] = {
             key: os.path.relpath(source.place(given).resolve(), folder.resolve())
             for key in ("file", "molecule")
             if (given := getattr(phase, key))
         }
-        key = name if name.isascii() else f'"{name}"'
-        lines.append(f"{key} = {{ {', '.join(entries_of(replace(phase, **paths)))} }}")
-    return "\n".join([*lines, ""])
+        placed[name] = replace(phase, **paths)
+    return format_run_file(comment, {**tables, "phases": placed})
 
 
 def run_as_child(
     path: Path,
     ranks: Ranks | None,
-    tell: Callable[[str], None],
     output: Path | None = None,
     only_searches: bool = False,
 ) -> int:
     """Run a phases.toml, and return the exit code.
 
-    Its news go to `tell`, and to the file `output`, by default `OUTPUT` beside it.
+    Its progress is logged, and also goes to the file `output`, by default `OUTPUT` beside it.
     """
     output = (output or path.with_name(OUTPUT)).resolve()
     n_told = 0
@@ -69,12 +54,13 @@ def run_as_child(
         nonlocal n_told
         lines = output.read_text(errors="replace").split("\n")[:-1]
         for line in lines[n_told:]:
-            tell(f"    {line}")
+            logger.info(f"    {line}")
         n_told = len(lines)
         return 0
 
     words = [sys.executable, "-m", _ALONE, path.name, *(["search"] if only_searches else [])]
-    n_ranks = choose_ranks(str(path), ranks, lambda line: tell(f"    {line}"))
+    with rewording(lambda line: f"    {line}"):
+        n_ranks = choose_ranks(str(path), ranks)
 
     def run(variables: dict[str, str]) -> int:
         nonlocal n_told

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from ...base.files import CONTINUE, writing
+from ...base.progress_log import logger
 from ...base.reasons import Kind, kind_of
 from ..blocks.store import Block, has_fixed_fraction
 from ..planning.job_kinds import describe_failure, get_job_kind
@@ -18,9 +17,8 @@ FILE = "events.log"
 class Events:
     """The events of the jobs of one group of ranks."""
 
-    def __init__(self, system: System, tell: Callable[[str], None]) -> None:
+    def __init__(self, system: System) -> None:
         self._system = system
-        self._tell = tell
         self._told: set[tuple[str, Kind]] = set()  # by the name of the phase
 
     def note(self, phase: Phase, job: Job, block: Block) -> None:
@@ -57,4 +55,4 @@ class Events:
         is_candidate = any(other.name == phase.name for other in self._system.candidates)
         if not is_candidate and (phase.name, kind) not in self._told:
             self._told.add((phase.name, kind))
-            self._tell(sentence)
+            logger.info(sentence)

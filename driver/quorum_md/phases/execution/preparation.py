@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import operator
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from ...base.checks import duration_s
 from ...base.files import Stop
+from ...base.progress_log import listening
 from ...base.rank_groups import split_alone
 from ...base.team import Team
 from ...lammps.potential import ForceField
@@ -32,7 +33,6 @@ from .cost import describe_cost, estimate_cost
 from .ranks import describe_needed_ranks
 from .runner import JobRunner, LammpsRunner
 
-Tell = Callable[[str], None]
 KnownFacts = dict[Path, dict[str, Any]]  # by folder
 
 
@@ -53,7 +53,8 @@ def describe_input(path: str, world: Any, ranks: Ranks | None = None) -> list[st
         if search is None or search.doubts:  # a check writes nothing
             output = replace(file.settings.output, folder=folder)
             file = replace(file, settings=replace(file.settings, output=output))
-        file = find_phases(file, alone, lines.append)
+        with listening(lines.append):
+            file = find_phases(file, alone)
         system, potential, facts = checked(LammpsRunner(), file, read_choices(file.folder), alone)
     has_runs = any(file.folder.glob(f"*/{FACTS}"))
     progress = f"{file.folder} has runs, which are kept; `--status` tells what is left"
@@ -68,7 +69,7 @@ def describe_input(path: str, world: Any, ranks: Ranks | None = None) -> list[st
     ]
 
 
-def find_phases(file: PhasesFile, world: Any, tell: Tell, began: float | None = None) -> PhasesFile:
+def find_phases(file: PhasesFile, world: Any, began: float | None = None) -> PhasesFile:
     """Return a run file with the phases of its search, which all ranks share if it is needed.
 
     If the start of the batch job is given, by time.monotonic, the search raises `OutOfTime` after
@@ -78,7 +79,7 @@ def find_phases(file: PhasesFile, world: Any, tell: Tell, began: float | None = 
         return file
     limit_s = duration_s("time_limit", file.settings.output.time_limit)
     stop = None if began is None else Stop(limit_s, began)
-    search = search_with_potential(file, world, tell, stop)
+    search = search_with_potential(file, world, stop)
     found = Team(world, None).lead(lambda: add_found_phases(search).settings)
     return replace(file, settings=found)
 

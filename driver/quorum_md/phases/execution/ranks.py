@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from ...base.cores import find_rank_limit
 from ...base.launch import settle_ranks
+from ...base.progress_log import logger
 from ...base.rank_groups import check_ranks
 from ...base.run_file import InputFile
 from ...lammps import plugin
@@ -17,7 +17,7 @@ from ..search.search import read_system
 from ..system.input import Ranks, read_phases
 
 
-def choose_ranks(path: str, given: Ranks | None, tell: Callable[[str], None]) -> int:
+def choose_ranks(path: str, given: Ranks | None) -> int:
     """Return the ranks for a run file with a potential; `given` replaces those of its [run]."""
     file = read_phases(path)
     settings = file.settings
@@ -31,11 +31,11 @@ def choose_ranks(path: str, given: Ranks | None, tell: Callable[[str], None]) ->
     if asked != "auto":
         check_ranks(file, asked)
     per_job = settings.potential.ranks_per_job
-    n_ranks = settle_ranks(asked, tell, count_useful, 1 if per_job == "auto" else per_job)
+    n_ranks = settle_ranks(asked, count_useful, 1 if per_job == "auto" else per_job)
     if n_ranks > 1:
         if plugin.describe_outdated() and _needs_plugin(path):  # none of the ranks would build it
             plugin.renew()
-        tell(f"starting {n_ranks} MPI ranks")
+        logger.info(f"starting {n_ranks} MPI ranks")
     return n_ranks
 
 

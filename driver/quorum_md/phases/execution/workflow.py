@@ -15,6 +15,7 @@ from typing import Any
 
 from ...base.checks import nearest
 from ...base.files import STOPPED, OutOfTime, sha256_of
+from ...base.progress_log import Listener, listening, logger
 from ...base.rank_groups import Groups, estimate_gain
 from ...diagram.output.files import write_csv, write_tables
 from ...errors import QuorumError
@@ -44,7 +45,6 @@ from .preparation import KnownFacts, checked, find_phases
 from .progress import PassProgress, list_later_links, list_later_work, measure_link, measure_work
 from .runner import JobRunner, LammpsRunner
 
-Tell = Callable[[str], None]
 _CLOCK_STEPS = 50  # between two looks at the clock
 
 
@@ -69,13 +69,14 @@ class Workflow(Groups):
         potential: ForceField,
         facts: dict[str, dict[str, Any]],
         world: Any,
-        tell: Tell,
         began: float | None,
         after_pass: Callable[[FittedDiagram], None],
         memory: _Memory,
         runner: JobRunner,
     ) -> None:
-        self.system, self.potential, self.facts, self.tell = system, potential, facts, tell
+        self.system = system
+        self.potential = potential
+        self.facts = facts
         file, name = system.file, Path(system.file.path).name
         own = {name: sha256_of(file.place(name))}
         self.contexts = {
@@ -94,7 +95,7 @@ class Workflow(Groups):
         self._runner = runner
         self._spares = Spares()
         self._progress = memory.progress
-        self._events = Events(system, tell)
+        self._events = Events(system)
         self._after_pass = after_pass
         self._fits: KnownFits = {}
         self._last_jobs: list[Job] = []  # of the last round
@@ -204,7 +205,7 @@ class Workflow(Groups):
             return []
         rule, decision = outcome
         if decision.message and rule.voice is Voice.TERMINAL:
-            self.tell(decision.message)
+            logger.info(decision.message)
         elif rule.voice is Voice.LOG:
             self._events.log(decision.message)
         self.choices = decision.choices
@@ -249,7 +250,7 @@ class Workflow(Groups):
             key = melting.crystal.name, melting.fraction
             if self._has_run and key not in self._memory.told:
                 self._memory.told.add(key)
-                self.tell(origin + describe_melting(melting))
+                logger.info(origin + describe_melting(melting))
 
     def _open_candidates(self) -> None:
         """Give the folders of the untried candidates their facts, and read their runs."""
@@ -302,7 +303,7 @@ def run(
     world: Any,
     *,
     only: str | None = None,
-    report: Tell = lambda _: None,
+    report: Listener = lambda _: None,
     began: float | None = None,
     after_pass: Callable[[], None] = lambda: None,
 ) -> int:
@@ -325,15 +326,15 @@ def run(
     if has_surrogate(read_phases(str(path))):
         advice = "call `quorum_md.phase_diagram` with this file, or run `quorum phases`"
         raise QuorumError(f"{path}: has a surrogate, which this function does not fit; {advice}")
-    return run_with(
-        LammpsRunner(),
-        path,
-        world,
-        only=only,
-        report=report,
-        began=began,
-        after_pass=lambda _: after_pass(),
-    )
+    with listening(report):
+        return run_with(
+            LammpsRunner(),
+            path,
+            world,
+            only=only,
+            began=began,
+            after_pass=lambda _: after_pass(),
+        )
 
 
 def run_with(
@@ -342,7 +343,6 @@ def run_with(
     world: Any,
     *,
     only: str | None = None,
-    report: Tell = lambda _: None,
     began: float | None = None,
     after_pass: Callable[[FittedDiagram], None] = lambda _: None,
 ) -> int:
@@ -350,7 +350,7 @@ def run_with(
     file = read_phases(str(path))
     began = time.monotonic() if began is None else began
     try:
-        file = find_phases(file, world, report, began)
+        file = find_phases(file, world, began)
     except OutOfTime:
         return STOPPED
     names = [name for name, table in file.settings.phases.items() if not table.candidate]
@@ -375,23 +375,24 @@ def run_with(
             system, potential, facts = checked(runner, file, choices, world, memory.facts)
             if only in system.hosts:
                 if world.rank == 0:
-                    report(f"{system.hosts[only]} includes {only}, which has no runs of its own")
+                    logger.info(
+                        f"{system.hosts[only]} includes {only}, which has no runs of its own"
+                    )
                 return 0
             lines = *potential.describe_files(), *list_box_warnings(system)
             if not (has_surrogate(file) or any(file.folder.glob(f"*/{FACTS}"))):
                 lines += (*advise_surrogate(estimate_cost(system, potential, facts)),)
             for line in lines if is_first_start else ():
-                report(line)
+                logger.info(line)
             is_first_start = False
             if system.choices.middles_K != choices.middles_K and world.rank == 0:
-                report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
+                logger.info("beginning from {:g} to {:g} K".format(*system.temperatures_K))
             with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
                 workflow = Workflow(
                     system,
                     potential,
                     facts,
                     world,
-                    report,
                     began,
                     after_pass_at_home,
                     memory,

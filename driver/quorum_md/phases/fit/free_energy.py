@@ -14,7 +14,7 @@ from ...base.arrays import Array
 from ...base.reasons import Kind, Reason, as_reason, kind_of
 from ...diagram.bases import Constant, Function, Joined, Polynomials, ThermalEnergy
 from ...diagram.correction import RUNS, SIZE, TIMESTEP, make_independent_terms
-from ...diagram.domain import RUNG, JudgedState
+from ...diagram.domain import JudgedState
 from ...diagram.free_energy import AnalyticPart, FreeEnergy
 from ...diagram.surface import Fit, Stencil, Surface, apply_each, fit_surface
 from ...lammps.probe import judge_faults
@@ -36,6 +36,7 @@ from .members import add_members, add_unknown_members
 from .nuclei.term import Nuclei
 from .ordered import fit_ordered
 from .phase_runs import PhaseRuns
+from .smooth import measure_span
 from .solutes import measure_solutes
 
 _FLAT_EV = 1e4  # expected size of what the data alone decide
@@ -348,11 +349,8 @@ def misfit_of(phase: FreeEnergy, runs: PhaseRuns, states: Sequence[State]) -> fl
 
 
 def _basis(runs: PhaseRuns) -> Polynomials:
-    every = np.array([state for column in runs.columns.values() for state in column.states])
-    held_K = [state.temperature_K for state in runs.states]
-    lows, highs = every.min(axis=0), every.max(axis=0)
-    has_range = (highs > lows) & [True, True, not runs.phase.is_ordered]
-    lows[0], highs[0] = min(held_K) / RUNG, max(held_K) * RUNG
+    lows, highs, has_range = measure_span(runs)
+    has_range &= [True, True, not runs.phase.is_ordered]
     if runs.is_near_hull and has_range[2]:
         # Polynomials wiggle most at the ends of their range, where a dilute solution does not.
         margin = _BEYOND_FRACTIONS * (highs[2] - lows[2])

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ...base.arrays import Array
 from ...diagram.bases import Polynomials
@@ -85,11 +86,24 @@ class Smooth:
         return np.asarray(np.array(weights)[:, None] * responses**2)
 
 
+def measure_span(runs: PhaseRuns) -> tuple[Array, Array, NDArray[np.bool_]]:
+    """Return the range of a phase's fit: its lows and highs, and whether the states differ.
+
+    Each has the shape (3,), for T in K, P in GPa and x. The temperatures are those at which the
+    phase is (meta)stable, and one step of the ladder beyond.
+    """
+    every = np.array([state for column in runs.columns.values() for state in column.states])
+    lows = every.min(axis=0)
+    highs = every.max(axis=0)
+    has_range = highs > lows
+    stable_K = [state.temperature_K for state in runs.states]
+    lows[0] = min(stable_K) / RUNG
+    highs[0] = max(stable_K) * RUNG
+    return lows, highs, has_range
+
+
 def basis_of(runs: PhaseRuns) -> Polynomials:
     """Polynomials over the states that a phase has held at, and a little beyond."""
-    every = np.array([state for column in runs.columns.values() for state in column.states])
-    lows, highs = every.min(axis=0), every.max(axis=0)
-    degrees = np.where(highs > lows, (5, 3, 3), 0)
-    held_K = [state.temperature_K for state in runs.states]
-    lows[0], highs[0] = min(held_K) / RUNG, max(held_K) * RUNG
+    lows, highs, has_range = measure_span(runs)
+    degrees = np.where(has_range, (5, 3, 3), 0)
     return Polynomials(tuple(lows), tuple(highs), tuple(degrees.tolist()))

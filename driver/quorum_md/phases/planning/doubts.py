@@ -9,7 +9,7 @@ from ..fit.free_energy import PhaseFit
 from ..fit.measurements import Anchor
 from ..fit.phase_runs import PhaseRuns
 from ..sampling.lengths import count_full_steps
-from .jobs import Job, anchor_job, whole_steps
+from .jobs import Job, anchor_job, extend_state, whole_steps
 
 PERIODS = 8  # an anchor has about so many periods, until its legs are long
 SHORT = 6  # a state with fewer times the steps of a full first block
@@ -22,7 +22,7 @@ def double_short_states(phase: PhaseFit) -> list[Job]:
     """
     runs, least = phase.runs, count_full_steps(phase.runs.phase)
     jobs = [
-        Job(phase.name, "state", state, runs.store.next_number("state", state), (n,), n, state)
+        extend_state(runs, state, n)
         for state, means in runs.states.items()
         if (n := whole_steps(means.steps)) < SHORT * least
     ]

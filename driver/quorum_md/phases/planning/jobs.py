@@ -105,10 +105,16 @@ def _choose_molten_start(runs: PhaseRuns, state: State) -> State | None:
     return min(distances, key=distances.__getitem__, default=None)
 
 
+def extend_state(runs: PhaseRuns, state: State, n_steps: int) -> Job:
+    """Return the job that adds one block to the run of a state."""
+    number = runs.store.next_number("state", state)
+    return Job(runs.phase.name, "state", state, number, (n_steps,), n_steps, state)
+
+
 def complete_short_states(runs: PhaseRuns) -> list[Job]:
     """Return the blocks that give all states of a phase the steps of a full one."""
     return [
-        Job(runs.phase.name, "state", state, runs.store.next_number("state", state), (n,), n, state)
+        extend_state(runs, state, n)
         for state, means in runs.states.items()
         if (n := whole_steps(count_full_steps(runs.phase) - means.steps)) > 0
     ]

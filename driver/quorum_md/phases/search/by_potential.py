@@ -42,9 +42,7 @@ _OF_POTENTIAL = "potential-"  # begins the `settings` of such a search
 _Outcome = dict[str, Any]  # of a task, as JSON keeps it: a "failure", and results
 
 
-def search_with_potential(
-    file: PhasesFile, world: Any, tell: Callable[[str], None], stop: Stop | None = None
-) -> Search:
+def search_with_potential(file: PhasesFile, world: Any, stop: Stop | None = None) -> Search:
     """Return the search of a run file, which all ranks share unless it has ended before.
 
     Raises `OutOfTime` once `stop` is due. The crystals that have been relaxed are then kept.
@@ -69,7 +67,7 @@ def search_with_potential(
             # many ranks relax all crystals in less time than the first one takes for a surrogate
             fewest = FEWEST_CRYSTALS * world.size if may_fit else math.inf
             method = _Lammps(context, team, unfinished.read(), fewest)
-            search = run_search(file, method, settings, tell)
+            search = run_search(file, method, settings)
             unfinished.remove()
             return search
 

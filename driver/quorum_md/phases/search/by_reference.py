@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from ase import Atoms
 
+from ...base.progress_log import logger
 from ...errors import few
 from ...models.dft.inputs import name_of
 from ...models.dft.labeller import Budget, Labeller, NeedsPerson
@@ -22,9 +23,7 @@ from .relaxation import Relaxation, calculate_step, relax_all
 from .search import candidates_of, kept_search, run_search
 
 
-def searched(
-    file: SearchFile, reference: Reference, end: float, tell: Callable[[str], None]
-) -> Search:
+def searched(file: SearchFile, reference: Reference, end: float) -> Search:
     """The search of a run file, which is made unless it has ended before.
 
     Other settings of DFT repeat it, unless they have results of the loop to be compared with.
@@ -32,14 +31,14 @@ def searched(
     """
     search = kept_search(file)
     if search and search.doubts:
-        tell(f"{search.doubts[0].fact}, so it continues")
+        logger.info(f"{search.doubts[0].fact}, so it continues")
         search = None
     store = Store(file.folder)
     if search and (not search.relaxed or (store.frames and not store.record.is_rejected)):
         return search
     folder = file.folder / FOLDER
     ignored = [file.folder, file.place(Path(file.path).name)]
-    labeller = Labeller(reference, Store(folder), Budget(end=end), ignored, tell)
+    labeller = Labeller(reference, Store(folder), Budget(end=end), ignored)
     candidates = candidates_of(file)
     with closing(labeller):
         starts = [
@@ -49,7 +48,7 @@ def searched(
         if search and search.settings == settings:
             return search
         method = _Reference(labeller, file.settings.search.above_hull_meV / 1e3)
-        return run_search(file, method, settings, tell)
+        return run_search(file, method, settings)
 
 
 @dataclass(frozen=True)

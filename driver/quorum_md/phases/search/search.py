@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -18,6 +18,7 @@ import numpy as np
 from ase import Atoms
 
 from ...base.files import Format, fingerprint, write_json
+from ...base.progress_log import logger
 from ...base.reasons import Problem
 from ...diagram.boundaries.hull import measure_above_hull_eV
 from ...errors import QuorumError
@@ -206,9 +207,7 @@ def read_finished_search(path: str) -> Search:
     return search
 
 
-def run_search(
-    file: SearchFile, method: Method, settings: str, tell: Callable[[str], None]
-) -> Search:
+def run_search(file: SearchFile, method: Method, settings: str) -> Search:
     """Relax all crystals of a run file, and store the search with the digest of its method."""
     candidates = candidates_of(file)
     search = Search(file, [], settings, list_pressures_GPa(file))
@@ -220,7 +219,7 @@ def run_search(
         sum(candidate.name not in table.leave_out for candidate in candidates) + search.n_of_library
     )
     where = ", ".join(f"{pressure_GPa:.3g}" for pressure_GPa in search.pressures_GPa)
-    tell(f"{method.name} relaxes {n_crystals} crystals of {table.formula} at {where} GPa")
+    logger.info(f"{method.name} relaxes {n_crystals} crystals of {table.formula} at {where} GPa")
     search.relaxed = _relax(search, candidates, library, method)
     content = {
         "of": _identity(file, candidates),
@@ -232,7 +231,7 @@ def run_search(
         "crystals": [*map(asdict, search.relaxed)],
     }
     write_json(file.folder / FOLDER / FILE, FORMAT.stamped(content))
-    tell("\n".join(search.lines()))
+    logger.info("\n".join(search.lines()))
     return search
 
 

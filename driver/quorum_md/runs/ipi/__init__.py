@@ -22,14 +22,16 @@ from ...errors import QuorumError
 from ...units import HARTREE_EV, ipi_unit
 from .. import departures
 from ..assembly import assemble
+from ..columns import ColumnRoles
 from ..conditions import Trait
 from ..driving_column import find_driving_column
 from ..members import ALL_WEIGHTS, STATEMENT, restore_mark
 from ..momenta import FREE
 from ..pool import interleaved
-from ..run import ALLOWED_KT, REPLICA, ColumnRoles, Run, positive_temperature, rms
+from ..run import ALLOWED_KT, REPLICA, Run, positive_temperature, rms
 from ..support import Unsupported
 from . import files as ipi_files
+from . import outputs
 from .clients import add_findings
 from .files import Force, IpiInput, IpiSystem
 from .settings import (
@@ -62,7 +64,7 @@ WORDS = ColumnRoles(
         "pressure_md pressure_cv atom_v atom_p vcom".split()
     ),
     forces=(
-        *(x for x in ipi_files.PRESSURES if x not in ("ensemble_pressure", "kstress_md")),
+        *(x for x in outputs.PRESSURES if x not in ("ensemble_pressure", "kstress_md")),
         "potential",  # of a bead
         *"bead_potentials potential_opsc potential_tdsc pot_component pot_component_raw".split(),
         *"interaction_energy dipole kinetic_cv kinetic_prsc kinetic_tdsc kinetic_opsc".split(),
@@ -71,7 +73,7 @@ WORDS = ColumnRoles(
         *"isotope_tdfep isotope_zetasc isotope_zetatd_4th isotope_zetasc_4th".split(),
         *"chin_weight ti_weight".split(),
     ),
-    energies=ipi_files.ENERGIES,
+    energies=outputs.ENERGIES,
     pressures=("pressure_md",),
     wandering=("atom_x", "atom_x_path"),
 )
@@ -112,7 +114,7 @@ def load_run(
     paths = [committee] if isinstance(committee, str | os.PathLike) else list(committee or ())
     if properties is None or committee is not None:
         properties, paths = _files(inputs, properties, paths)
-    table = ipi_files.read_properties(properties)
+    table = outputs.read_properties(properties)
     own = inputs.system_of(properties)
     if own.problem:
         raise QuorumError(f"{input_path}: {own.problem}, expected a canonical ensemble")
@@ -121,7 +123,7 @@ def load_run(
     record = exchanges = None
     if inputs.exchange:
         record = Path(properties).with_name(Path(inputs.exchange).name)
-        exchanges = ipi_files.read_states(record)
+        exchanges = outputs.read_states(record)
     runs, n_rows, ours = list[Run](), 0, own.prefix
     # i-PI exchanges temperatures, pressures and weights, and leaves the forces
     alike = [x for x in inputs.systems if x.forces == own.forces and x.prefix != ours]
@@ -134,7 +136,7 @@ def load_run(
             ]
             if not (all_replicas and ours and exchanged and all(map(os.path.exists, files))):
                 continue
-            rows = ipi_files.read_properties(files[0])
+            rows = outputs.read_properties(files[0])
         run = _read(rows, files[1:], system, state, inputs, reference, committee_unit)
         runs.append(_in_state(run, system, state, inputs, record, exchanges))
         n_rows += len(run.steps)
@@ -237,7 +239,7 @@ def _read(
     traits = own.traits
     is_free = inputs.path and not traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
     if paths:
-        at, energies_eV = ipi_files.read_orientations(committee, committee_unit)
+        at, energies_eV = outputs.read_orientations(committee, committee_unit)
         if own.n_beads not in (None, len(paths)):
             raise QuorumError(
                 f"{paths[0]}: got {len(paths)} file(s) of member energies, but {inputs.path} has "
@@ -318,8 +320,8 @@ def _in_state(
         if exchanges or (table.has(_TEMPERATURE) and _varies(table.column(_TEMPERATURE).values)):
             replicas = np.full(len(run.steps), float(index))
         else:  # `quorum i-pi` writes a file for each state
-            history = ipi_files.read_states(record.with_name(inputs.replicas))
-            if (known := ipi_files.replicas_at(history, own, index, run.steps)) is not None:
+            history = outputs.read_states(record.with_name(inputs.replicas))
+            if (known := outputs.replicas_at(history, own, index, run.steps)) is not None:
                 replicas = known.astype(float)
     for name, set_point in ((_TEMPERATURE, state.temperature_K), (_PRESSURE, run.pressure_bar)):
         if table.has(name) and set_point is not None:

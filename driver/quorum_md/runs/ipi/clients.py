@@ -22,7 +22,8 @@ from ...base.reasons import Kind, Reason
 from ...base.tables import PathLike, text_blocks, text_lines
 from ...migrations.stored_reasons import restored
 from ..run import Run
-from .files import Force, read_committee
+from .files import Force
+from .outputs import read_committee
 
 # --------------------------------------------------------------------------------------------------
 # The comments in which `quorum i-pi` tells the readers of its properties files what it has found.

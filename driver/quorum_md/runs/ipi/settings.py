@@ -38,11 +38,10 @@ from .files import (
     read_ipi_input,
     read_numbers,
     read_own_text,
-    read_states,
     read_words,
-    replicas_at,
     system_elements,
 )
+from .outputs import read_states, replicas_at
 
 # --------------------------------------------------------------------------------------------------
 # The biases that acted in a run of i-PI, with the PLUMED inputs of their force fields.

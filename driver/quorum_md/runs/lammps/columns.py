@@ -6,8 +6,8 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
+from ..columns import ColumnRoles, is_one_of
 from ..conditions import Trait
-from ..run import ColumnRoles, is_one_of
 from .fix_styles import Role, list_styles
 from .fixes import shares_kicks
 from .script import ALIASES, Fix, Script, Words, number_of, vocabulary

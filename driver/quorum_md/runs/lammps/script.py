@@ -14,8 +14,9 @@ from typing import Any
 from ...base.reasons import Kind, Reason
 from ...base.tables import number
 from ...units import LAMMPS_UNITS, LammpsUnits
+from ..columns import ColumnRoles
 from ..members import STATEMENT
-from ..run import REPLICA, ColumnRoles
+from ..run import REPLICA
 from .fix_styles import AFTER_TEMP, FIX_STYLES, UNKNOWN_STYLE, FixStyle, Role, list_styles
 from .groups import SIZE, Groups
 

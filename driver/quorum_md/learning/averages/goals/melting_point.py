@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from ase import Atoms
 
 from ....base.programs import search_path
+from ....base.progress_log import logger
 from ....base.reasons import problem_in
 from ....lammps import plugin
 from ....pinning import analyse
@@ -96,7 +97,7 @@ class MeltingPoint(Transition):
             if not self._pins(*given):
                 return value
         if free.n_parts and not pinning.n_parts:
-            self.folder.tell(f"  pinning in place of free energies, as {free.part().obstacle}")
+            logger.info(f"  pinning in place of free energies, as {free.part().obstacle}")
         while not pinning.n_parts or not (pinning.has_left or self._is_enough(pinning)):
             self._go_on(pinning)
         return pinning.value()
@@ -121,7 +122,7 @@ class MeltingPoint(Transition):
         self.in_time()
         steps = self.settings.run.steps * 2 ** max(0, run.n_parts - 1)  # as long as all before
         more = f"{steps} more steps" if run.n_parts else f"{steps} steps"
-        self.folder.tell(f"  running crystal beside melt in {run.folder}: {more}")
+        logger.info(f"  running crystal beside melt in {run.folder}: {more}")
         run.go_on(steps)
 
     def _is_enough(self, run: MeltingRun) -> bool:

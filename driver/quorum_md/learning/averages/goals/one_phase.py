@@ -14,6 +14,7 @@ import numpy as np
 from ase import Atoms
 
 from ....base.files import CONTINUE, writing
+from ....base.progress_log import logger
 from ....errors import QuorumWarning
 from ....structures.read import read_frames
 from ....structures.write import write_frames
@@ -102,7 +103,7 @@ class Crystal(Goal):
     def _go_on(self, run: AveragedRun, steps: int, reason: str) -> None:
         self.in_time()
         length = f"{steps} more steps for {reason}" if reason else f"{steps} steps"
-        self.folder.tell(f"  running {run.title}: {length}")
+        logger.info(f"  running {run.title}: {length}")
         run.go_on(steps)
 
     def runs(self, model: Path, potential: Potential, state: Conditions) -> list[AveragedRun]:
@@ -257,7 +258,7 @@ class Melt(Crystal):
         """The melt of a crystal, which `path` keeps."""
         if not path.exists():
             self.in_time()
-            self.folder.tell(f"  melting {crystal.get_chemical_formula()}")
+            logger.info(f"  melting {crystal.get_chemical_formula()}")
             run, hot = self.settings.run, lenient(state, MELT)
             rng, step_fs = np.random.default_rng([run.seed, 3000]), run.timestep_fs
             melt = snapshot(

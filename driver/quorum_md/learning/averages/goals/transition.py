@@ -13,6 +13,7 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
+from ....base.progress_log import logger
 from ....base.reasons import problem_in, verdict_of
 from ....models.dft.labeller import NeedsPerson
 from ....verification.boundaries import make_boundary
@@ -115,9 +116,7 @@ class Transition(Goal):
     def _run_phases(self, run: PhasesRun, error_K: float) -> None:
         self.in_time()
         aim = f": to ± {error_K:.2g} K" if math.isfinite(error_K) else ""
-        self.folder.tell(
-            f"  running free energies of {' and '.join(run.names)} in {run.folder}{aim}"
-        )
+        logger.info(f"  running free energies of {' and '.join(run.names)} in {run.folder}{aim}")
         run.go_on(error_K)
 
     # --- The verification -------------------------------------------------------------------------
@@ -128,7 +127,7 @@ class Transition(Goal):
 
     def tell_running(self, text: str) -> None:
         self.in_time()
-        self.folder.tell(f"  running {text}")
+        logger.info(f"  running {text}")
 
     def study(
         self, model: Path, potential: Potential, states: Sequence[Conditions], values: list[Value]

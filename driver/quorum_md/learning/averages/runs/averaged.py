@@ -11,7 +11,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import suppress
@@ -30,7 +29,7 @@ from ....base.reasons import Kind, Reason, problem_in
 from ....errors import QuorumError, progress
 from ....lammps.plain_run import FREEDOM_OF_BAROSTAT, Limits, PlainRun
 from ....lammps.potential import force_field_of_model
-from ....lammps.process import WATCH_S, end, first_error, is_from_outside, start, steps_in
+from ....lammps.process import QUORUM, WATCH_S, end, first_error, is_from_outside, start, steps_in
 from ....lammps.stability import change_in_trajectory
 from ....migrations.stored_reasons import restored
 from ....observables import RECIPES
@@ -297,7 +296,7 @@ class IpiRun(AveragedRun):
     def _run(self, part: Path, steps: int) -> bool:
         path, output = part.with_suffix(".xml"), part.with_suffix(".txt")
         write_atomically(path, self._input(part.name, steps))
-        words = [sys.executable, "-m", "quorum_md.cli", "i-pi", path.name]
+        words = [*QUORUM, "i-pi", path.name]
         process = start(words, self.folder, output.name)
         try:
             with progress(steps, self.title, "steps") as bar:

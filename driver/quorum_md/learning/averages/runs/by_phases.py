@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import math
-import sys
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from ase import Atoms
@@ -18,12 +17,13 @@ from ....base import checks
 from ....base.crashes import repeat_after_crashes
 from ....base.files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ....base.reasons import Kind, Reason
+from ....base.run_file import format_run_file
 from ....diagram import Transition
 from ....diagram.combination import LinearCombination
 from ....diagram.surface import TEMPERATURE
 from ....errors import QuorumError
 from ....lammps.cells import sites_of
-from ....lammps.process import first_error, is_from_outside, start, watch
+from ....lammps.process import first_error, is_from_outside, run_quorum
 from ....migrations.stored_reasons import with_details, with_reasons
 from ....models.dft.labeller import OutOfTime
 from ....phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
@@ -46,29 +46,7 @@ _FARTHEST, _MOST_MOVES = 1.25, 5  # factor on the temperature in one move
 _ROUGH = 0.1  # error of the first part, and model error with which no move helps, over T
 _MOST_PARTS = 5
 _ATOMS = {True: 200, False: 400}  # with a melt, and of two crystals, whose entropies differ less
-_PHASES = """# The transition of this round's committee; resume with `quorum phases phases.toml`
-
-[potential]
-model = "../{model}"
-
-[state]
-temperatures_K = [{low_K:.0f}, {high_K:.0f}]
-pressure_GPa = {pressure_GPa:.10g}
-
-[phases]
-{phases}
-
-[goal]
-error_K = {error_K:.3g}
-
-[run]
-atoms = {n_atoms}
-seed = {seed}
-
-[output]
-folder = "runs"
-time_limit = "{time_limit}"
-"""
+_COMMENT = "The transition of this round's committee; resume with `quorum phases phases.toml`"
 
 
 class Part(NamedTuple):
@@ -151,13 +129,8 @@ class PhasesRun:
     def _run(self, kelvin: float, error_K: float) -> tuple[Part, float]:
         """Run around a temperature; returns the outcome, and the temperature to run at."""
         self.prepare(kelvin, error_K)
-        words, began = [sys.executable, "-m", "quorum_md.cli", "phases", FILE], time.monotonic()
         what = f"{' and '.join(self.names)} around {kelvin:g} K"
-
-        def run(variables: dict[str, str]) -> int:
-            process = start(words, self.folder, "output.txt", self.settings.run.ranks, variables)
-            return watch(process, None, what, "s", lambda: int(time.monotonic() - began))
-
+        run = partial(run_quorum, ["phases", FILE], self.folder, self.settings.run.ranks, what)
         code = repeat_after_crashes(run)
         if code == STOPPED:
             raise OutOfTime
@@ -176,25 +149,25 @@ class PhasesRun:
         """Write the files of `quorum phases`."""
         with writing(self.folder, CONTINUE):
             self.folder.mkdir(parents=True, exist_ok=True)
-        lines, held = [], ", hold_shape = true" if self.settings.transition.hold_shape else ""
+        held = {"hold_shape": True} if self.settings.transition.hold_shape else {}
+        phases: dict[str, Any] = {}
         for name, cell in self.crystals.items():
             if not (path := self.folder / f"{name}.xyz").exists():
                 write_frames(path, [sites_of(cell)])
-            lines.append(f'{name} = {{ file = "{path.name}"{held} }}')
+            phases[name] = {"file": path.name, **held}
         if len(self.crystals) == 1:
-            lines.append(f'{MELT} = {{ melt = "{cell.get_chemical_formula(empirical=True)}" }}')
-        text = _PHASES.format(
-            model=self.model.name,
-            low_K=math.floor(kelvin / _WIDTH),
-            high_K=math.ceil(kelvin * _WIDTH),
-            pressure_GPa=self.conditions.pressure_GPa,
-            phases="\n".join(lines),
-            error_K=error_K,
-            n_atoms=self.n_atoms,
-            seed=self.settings.run.seed,
-            time_limit=time_limit(self.end),
-        )
-        write_atomically(self.folder / FILE, text)
+            phases[MELT] = {"melt": cell.get_chemical_formula(empirical=True)}
+        range_K = math.floor(kelvin / _WIDTH), math.ceil(kelvin * _WIDTH)
+        pressure_GPa = float(f"{self.conditions.pressure_GPa:.10g}")
+        tables = {
+            "potential": {"model": f"../{self.model.name}"},
+            "state": {"temperatures_K": range_K, "pressure_GPa": pressure_GPa},
+            "phases": phases,
+            "goal": {"error_K": float(f"{error_K:.3g}")},
+            "run": {"atoms": self.n_atoms, "seed": self.settings.run.seed},
+            "output": {"folder": "runs", "time_limit": time_limit(self.end)},
+        }
+        write_atomically(self.folder / FILE, format_run_file(_COMMENT, tables))
 
     def outcome(self, diagram: FittedDiagram, kelvin: float) -> tuple[Part, float]:
         """The outcome of runs around a temperature, and the temperature to run at."""

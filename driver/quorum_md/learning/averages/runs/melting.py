@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import math
-import sys
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -13,12 +11,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 from ase import Atoms
 
-from ....averages.free_energy import BEYOND
+from ....averages.melting import BEYOND
 from ....base.files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ....base.reasons import Kind, Reason, doubted
 from ....errors import QuorumError
 from ....lammps.potential import force_field_of_model
-from ....lammps.process import first_error, start, watch
+from ....lammps.process import first_error, run_quorum
 from ....lammps.stability import FREEZES, MELTS, change_of_volume
 from ....migrations.stored_reasons import with_details, with_reasons
 from ....models.dft.labeller import OutOfTime
@@ -208,10 +206,8 @@ class MeltingRun:
         """Run around a temperature; returns the melting point, and the temperature to run at."""
         folder = self.folder / f"{kelvin:g}K"
         self.prepare(folder, kelvin, steps)
-        words = [sys.executable, "-m", "quorum_md.cli", "pin", "run", "pin.toml"]
-        process, began = start(words, folder, "output.txt", self.dynamics.ranks), time.monotonic()
         what = f"crystal beside melt at {kelvin:g} K"
-        code = watch(process, None, what, "s", lambda: int(time.monotonic() - began))
+        code = run_quorum(["pin", "run", "pin.toml"], folder, self.dynamics.ranks, what)
         if code == STOPPED:
             raise OutOfTime
         failure = code and f"{folder}: {first_error(folder / 'output.txt')}"

@@ -14,13 +14,13 @@ Nothing is removed: what is set aside goes to former-NN/.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from concurrent.futures import Executor
 from pathlib import Path
 
 from ase import Atoms
 
-from ....errors import few, warn
+from ....base.progress_log import logger
+from ....errors import few
 from ....lammps.cells import FORMER_ANTIFLUORITE, correct_former_formula
 from ....models.dft.labeller import Labeller
 from ....models.dft.store import CALCULATIONS, LABELS
@@ -40,10 +40,10 @@ class Folder:
         file: LearnFile,
         executor: Executor | None = None,
         end: float = float("inf"),
-        tell: Callable[[str], None] = warn,
     ) -> None:
-        self.file, self.tell, self.cell = file, tell, read_cell(file)
-        self._new_labels = lambda: Labels(file, executor, end, tell)
+        self.file = file
+        self.cell = read_cell(file)
+        self._new_labels = lambda: Labels(file, executor, end)
         self.rounds, self.labels = Rounds(file, settings_of(file)), self._new_labels()
         self.labels.take_former_settings(self.rounds.stored.get("dft", {}))
         other = self._other_input()
@@ -107,18 +107,20 @@ class Folder:
             not rounds.stored.get("rounds") and self.labeller.replaces_rejected()
         ):
             former = self._set_aside([*of_rounds, folder / LABELS, folder / CALCULATIONS])
-            self.tell(f"the input has changed: the rejected results are now in {former}")
+            logger.info(f"the input has changed: the rejected results are now in {former}")
             self.labels, self.begins_anew, rounds.n_earlier = self._new_labels(), False, 0
         self.labels.compute([])
         if rounds.other_runs and any(folder.glob("round-*")):
             former = self._set_aside(of_rounds)
             rounds.n_earlier = len(self.labels.frames)
-            self.tell(
+            logger.info(
                 f"{few(rounds.other_runs)}: has changed; the rounds begin anew with all DFT "
                 f"results, and those so far are in {former}"
             )
         elif rounds.has_other_observable and rounds.rounds:
-            self.tell(f"observable: has changed; the former averages are in {self._set_aside([])}")
+            logger.info(
+                f"observable: has changed; the former averages are in {self._set_aside([])}"
+            )
         rounds.crystal = as_table(self.cell)
         rounds.moments = rounds.moments | self._moments()
         if rounds.second:

@@ -1,0 +1,49 @@
+"""The rows of a result in a table, which the terminal and the HTML reports share."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from .result import Result, rounded
+
+_MOST_NAMED = 120  # numbers of one result that get a row each, if they have names
+_MOST_UNNAMED = 12
+
+
+def format_numbers(
+    mean: ArrayLike, sampling_error: ArrayLike, model_error: ArrayLike, bound: ArrayLike
+) -> list[list[str]]:
+    """Return the rounded mean and both errors of each number; "–" where they are unknown.
+
+    The arguments broadcast to one shape. `bound` is shown for a model error that noise hides.
+    """
+    given = (np.array(x, dtype=float) for x in (mean, sampling_error, model_error, bound))
+    columns = (np.where(np.isinf(x), np.nan, x).ravel() for x in np.broadcast_arrays(*given))
+    rows = zip(*(column.tolist() for column in columns), strict=True)
+    return [[*rounded(*row)] if np.isfinite(row[0]) else ["–"] * 3 for row in rows]
+
+
+def format_rows(result: Result, factor: float = 1.0) -> list[list[str]]:
+    """Return `format_numbers` of a result, which is multiplied by a factor."""
+    numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
+    return format_numbers(*(factor * np.asarray(x) for x in numbers))
+
+
+def name_rows(result: Result) -> list[str]:
+    """Return the name of each number of a result; none if they are too many for a table."""
+    origin = result.origin
+    size = np.size(result.mean)
+    if origin.parts and size <= _MOST_NAMED:
+        return [*origin.parts]
+    places = np.ndindex(np.shape(result.mean)) if size <= _MOST_UNNAMED else ()
+    return [", ".join([*map(_name_place, origin.axes, x)] or map(str, x)) for x in places]
+
+
+def _name_place(axis: Mapping[str, Any], index: int) -> str:
+    """Return the label of one value of an axis: "Nb-Mo", "shell 2" or "r = 2.5 Å"."""
+    value = axis["values"][index]
+    if not isinstance(value, str):
+        return f"{axis['name']} = {value:g} {axis['unit']}".rstrip()
+    return f"{axis['name']} {value}" if value.isdigit() else value

@@ -1,0 +1,266 @@
+"""The part of the loop for a diagram that chooses small cells, labels them and fits to them."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+import numpy as np
+from ase import Atoms
+
+from ...base.checks import duration_words
+from ...base.launch import settle_ranks
+from ...base.progress_log import logger
+from ...models import load_potential
+from ...models.dft.code import name_method
+from ...models.dft.reference import LEAST_TRAINING_K, PERFECT, Reference
+from ...phases.output.report import list_box_warnings
+from ...phases.system.guess import guess_of_melting_K
+from ...phases.system.selection import Search
+from ...structures.read import read_frames
+from ...verification.single_points import BatchPlan
+from ..common.cells import COLLIDING, MIXED, USUAL_ATOMS, has_order
+from ..common.fitter import Fitter
+from ..common.loop import Loop, largest_spread_eV, model_of
+from .cell_runs import ShortRuns, n_runs_of
+from .cells import Cells, DiagramLabels, atoms_by_time, n_first_of, stiffness_eV_A2
+from .crystals import (
+    Static,
+    check_shapes,
+    list_static_fractions,
+    read_file_moments,
+    static_crystals,
+    submit_volumes,
+)
+from .free_energies import (
+    read_widened_fractions,
+)
+from .input import DiagramFile, system_for, with_phases
+from .state import (
+    DiagramRounds,
+    Round,
+    ignores_file_moments,
+)
+
+if TYPE_CHECKING:
+    from ...models import Potential
+
+WANTED = "wanted.extxyz"
+AROUND = 0.87, 1.13  # range of the short runs, over a melting point that is guessed or found
+OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
+_OF_STATIC, _OF_UNITS = 7, 4  # calculations for the volume of a crystal, and for the units
+_OF_SHAPES = 2  # calculations for the test of the k-points by two cells of a crystal
+_CELLS_OF_SOLUTION = 10  # small cells of the verification, as a rule
+
+
+class CellLoop(Loop):
+    """The small cells of all phases: their volumes, the structures that DFT labels, and the fit."""
+
+    FIRST_WITH_RUNS = 2  # the first round whose structures are frames of runs
+
+    def __init__(
+        self,
+        search: Search,
+        reference: Reference,
+        end: float = math.inf,
+        file: DiagramFile | None = None,
+    ) -> None:
+        self.search = search
+        file = with_phases(file or search.file, search.phases)
+        super().__init__(file, end)
+        self.settings, self.system = file.settings, system_for(file)
+        self.state = DiagramRounds(file, self.system)
+        if not ignores_file_moments(file):
+            reference = read_file_moments(file).add_to(reference)
+        self._labels = self._open_labels(reference)
+
+    def _open_labels(self, reference: Reference) -> DiagramLabels:
+        labels = DiagramLabels(self.file, reference.executor, self.end, reference)
+        labels.default_moments.of_files = [x.name for x in self.search.relaxed if not x.prototype]
+        return labels
+
+    @property
+    def labels(self) -> DiagramLabels:
+        return self._labels
+
+    @property
+    def reference(self) -> Reference:
+        """The reference method, with the magnetic moments of the phases."""
+        return self.labels.labeller.reference
+
+    @property
+    def method(self) -> str:
+        """The common name of the reference method, such as "SevenNet-0"."""
+        return name_method(self.reference.calculator_name, self.labels.frames)
+
+    @property
+    def n_usual(self) -> int:
+        """About as many calculations as two rounds and a verification take."""
+        return int(round(sum(self.count_calculations()), -1))
+
+    def list_warnings(self) -> list[str]:
+        """Return sentences on input that should keep a run without rounds from a sound result."""
+        if self.state.rounds and not self.state.changes:
+            return []
+        warnings = list_box_warnings(self.system)
+        n_needed = self.n_usual + (self.labels.n_done if self.state.changes else 0)
+        if self.settings.dft.budget < n_needed:
+            advice = f"give calculations = {n_needed} or more in [dft]"
+            warnings.append(f"warning: the budget is probably too small; {advice}")
+        return warnings
+
+    def count_calculations(self) -> tuple[int, int, int]:
+        """Return those of `n_usual`: perfect crystals, small cells, and cells on a finer mesh."""
+        system = self.system
+        plan = BatchPlan.choose(self.reference, bool(self.reference.k_length_A))
+        n_pressures = len({*system.pressures_GPa})
+        n_static = _OF_SHAPES
+        n_small = _OF_UNITS
+        n_finer = 0
+        for phase in system.phases:
+            n_cells = _CELLS_OF_SOLUTION if phase.is_solution else 2 * n_pressures - 1
+            n_cells *= not phase.table.candidate
+            n_static += (
+                0 if phase.is_melt else _OF_STATIC * len(list_static_fractions(phase)) * n_pressures
+            )
+            n_small += n_first_of(phase) + n_cells * (
+                self.settings.dft.single_points + plan.n_spare
+            )
+            n_small += 2 * n_runs_of(phase, system.pressures_GPa, self.state.is_quick)
+            n_finer += n_cells * plan.n_finer
+        return n_static, n_small, n_finer
+
+    @cached_property
+    def statics(self) -> list[Static]:
+        """The perfect crystals at the volumes of DFT."""
+        return static_crystals(self.system, self.labels)
+
+    def cells(self, n_atoms: int = 0) -> Cells:
+        """The small cells with some number of atoms; by default those for the fits."""
+        dft = self.settings.dft
+        return Cells(
+            self.system, self.reference, self.statics, n_atoms or dft.atoms or self.state.n_atoms
+        )
+
+    def begin(self) -> None:
+        self.prepare(needs_lammps=True)
+        for sentence in self.describe_reference():
+            logger.info(sentence)
+        self.find_volumes()
+        guesses_K = [guess_of_melting_K(x.bulk_energy_eV) for x in self.statics]
+        kelvin = round(float(np.mean(self.settings.state.temperatures_K or guesses_K)), -1)
+        self.labels.labeller.reference = replace(
+            self.reference, electronic_temperature_K=max(LEAST_TRAINING_K, kelvin)
+        )
+        if not self.state.n_atoms:
+            self._choose_size()
+
+    def find_volumes(self) -> None:
+        """Begin the calculations of the `statics`, unless they have ended."""
+        if not self.state.n_atoms:
+            names = ", ".join(self.settings.phases)
+            logger.info(f"DFT of the perfect crystals, for the diagram of {names}")
+            submit_volumes(self.system, self.labels)
+            check_shapes(self.system, self.labels)
+
+    def _choose_size(self) -> None:
+        """Choose the size of the small cells by the time of a few calculations.
+
+        A code with k-points in a queue is slow in any case, and gets these with the first round.
+        """
+        results = []
+        if not (self.reference.is_queued and self.reference.k_length_A):
+            results = self.labels.compute_all(self.build_near_structures())
+        n_atoms, seconds = atoms_by_time(results, self.labels)
+        self.state.n_atoms = n_atoms
+        self.state.is_quick = n_atoms > USUAL_ATOMS
+        self.state.save()
+        if results and math.isfinite(seconds):
+            sizes = sorted({len(x.atoms) for x in self.cells().starts.values()})
+            logger.info(
+                f"a calculation of {len(results[0])} atoms takes {duration_words(seconds)}; "
+                f"the cells have {' or '.join(map(str, sizes))}"
+            )
+
+    def build_near_structures(self) -> list[Atoms]:
+        return self.cells(self.settings.dft.atoms or USUAL_ATOMS).near_structures(self.rng(0))
+
+    def frames(self) -> list[Atoms]:
+        """The results that a committee of these elements may learn from."""
+        elements = {*self.system.file.settings.potential.elements}
+        return [
+            x
+            for x in self.labels.labeller.training_frames
+            if {*x.symbols} <= elements and not x.info.get("config_type", "").endswith(PERFECT)
+        ]
+
+    def _short_runs(self, number: int, potential: Potential) -> ShortRuns:
+        frames, model = self.frames(), model_of(self.file.folder, number)
+        usual = [
+            x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
+        ]
+        limits = potential.n_members, largest_spread_eV(potential, usual), stiffness_eV_A2(frames)
+        cells = self.cells()
+        for earlier in range(1, number + 1):
+            cells.widened |= read_widened_fractions(model_of(self.file.folder, earlier).parent)
+        n_ranks = settle_ranks(self.settings.run.ranks)
+        return ShortRuns(cells, model, *limits, n_ranks, self.in_time)
+
+    def wanted(self, number: int) -> list[Atoms]:
+        """The new structures of a round. After a verification costly DFT has given enough,
+        unless those single points have another electronic temperature than the training data."""
+        state, rng = self.state, self.rng(number)
+        if number == 1:
+            near = [] if self.frames() else self.build_near_structures()
+            return [*near, *self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
+        if state.last.n_points and not state.is_quick and self._fits_single_points:
+            return []
+        range_K = self._choose_range_of_runs_K(state.last)
+        logger.info("  short runs of small cells from {:.0f} to {:.0f} K".format(*range_K))
+        runs = self._short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
+        structures = runs.structures(range_K, self.frames(), state.is_quick, rng)
+        for atoms in structures:
+            atoms.info["round"] = number
+        has_failed = state.last.has_diagram and not state.last.n_points
+        return structures + (self.cells().mixed_structures(rng, COLLIDING) if has_failed else [])
+
+    def _choose_range_of_runs_K(self, entry: Round) -> list[float]:
+        """Return the range of the short runs that follow a round."""
+        if entry.found_K and not (self.system.axis or np.ptp(self.system.pressures_GPa)):
+            return [AROUND[0] * min(entry.found_K), AROUND[1] * max(entry.found_K)]
+        return entry.range_K
+
+    @property
+    def _fits_single_points(self) -> bool:
+        """False if the single points of a verification have their own electronic temperature."""
+        return not self.labels.labeller.follows_electronic_temperature
+
+    def wanted_in(self, number: int) -> list[Atoms]:
+        """The structures that a round has asked for."""
+        path = model_of(self.file.folder, number).with_name(WANTED)
+        frames = read_frames(path) if path.stat().st_size else []
+        return [*map(self.labels.default_moments.correct, frames)]
+
+    def label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
+        """Calculate the structures of a round, of which `n_spare` may be lost."""
+        if self.labels.labeller.missing(wanted):
+            logger.info(f"  DFT of {len(wanted)} structures")
+        self.labels.compute_all(wanted, n_spare)
+
+    def make_fitter(self) -> Fitter:
+        """Return the fitter of the next round."""
+        return Fitter(
+            self.file,
+            self.fit_to,
+            volume_A3=min(x.volumes_A3[0] for x in self.statics),
+            may_have_charges=self._may_have_charges,
+            has_diagram=any(x.has_diagram for x in self.state.rounds),
+        )
+
+    @property
+    def _may_have_charges(self) -> bool:
+        """True for a compound of one composition; swaps would leave charges behind."""
+        is_ordered = any(has_order(x.distances_A) for x in self.statics)
+        return is_ordered and not self.system.axis
