@@ -74,12 +74,13 @@ class CellLoop(Loop):
         self.state = DiagramRounds(file, self.system)
         if not ignores_file_moments(file):
             reference = read_file_moments(file).add_to(reference)
-        self._labels = self._open_labels(reference)
+        self.open_labels(reference)
 
-    def _open_labels(self, reference: Reference) -> DiagramLabels:
+    def open_labels(self, reference: Reference) -> None:
+        """Read the results of a reference method that the folder has."""
         labels = DiagramLabels(self.file, reference.executor, self.end, reference)
         labels.default_moments.of_files = [x.name for x in self.search.relaxed if not x.prototype]
-        return labels
+        self._labels = labels
 
     @property
     def labels(self) -> DiagramLabels:
@@ -99,6 +100,11 @@ class CellLoop(Loop):
     def n_usual(self) -> int:
         """About as many calculations as two rounds and a verification take."""
         return int(round(sum(self.count_calculations()), -1))
+
+    def describe_reference(self) -> list[str]:
+        """Return sentences on how the reference method treats spin and hot electrons."""
+        elements = self.system.file.settings.potential.elements
+        return [describe_spin(self.reference, elements), *describe_coverage(self.reference)]
 
     def list_warnings(self) -> list[str]:
         """Return sentences on input that should keep a run without rounds from a sound result."""
@@ -196,7 +202,7 @@ class CellLoop(Loop):
             if {*x.symbols} <= elements and not x.info.get("config_type", "").endswith(PERFECT)
         ]
 
-    def _short_runs(self, number: int, potential: Potential) -> ShortRuns:
+    def short_runs(self, number: int, potential: Potential) -> ShortRuns:
         frames, model = self.frames(), model_of(self.file.folder, number)
         usual = [
             x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
@@ -215,25 +221,25 @@ class CellLoop(Loop):
         if number == 1:
             near = [] if self.frames() else self.build_near_structures()
             return [*near, *self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
-        if state.last.n_points and not state.is_quick and self._fits_single_points:
+        if state.last.n_points and not state.is_quick and self.fits_single_points:
             return []
-        range_K = self._choose_range_of_runs_K(state.last)
+        range_K = self.choose_range_of_runs_K(state.last)
         logger.info("  short runs of small cells from {:.0f} to {:.0f} K".format(*range_K))
-        runs = self._short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
+        runs = self.short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
         structures = runs.structures(range_K, self.frames(), state.is_quick, rng)
         for atoms in structures:
             atoms.info["round"] = number
         has_failed = state.last.has_diagram and not state.last.n_points
         return structures + (self.cells().mixed_structures(rng, COLLIDING) if has_failed else [])
 
-    def _choose_range_of_runs_K(self, entry: Round) -> list[float]:
+    def choose_range_of_runs_K(self, entry: Round) -> list[float]:
         """Return the range of the short runs that follow a round."""
         if entry.found_K and not (self.system.axis or np.ptp(self.system.pressures_GPa)):
             return [AROUND[0] * min(entry.found_K), AROUND[1] * max(entry.found_K)]
         return entry.range_K
 
     @property
-    def _fits_single_points(self) -> bool:
+    def fits_single_points(self) -> bool:
         """False if the single points of a verification have their own electronic temperature."""
         return not self.labels.labeller.follows_electronic_temperature
 

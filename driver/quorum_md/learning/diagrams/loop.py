@@ -26,7 +26,6 @@ from ...base.reasons import Kind, Reason, Sentence, problem_in
 from ...diagram import Transition
 from ...diagram.output.files import CSV_NAME, TDB_NAME, write_tables
 from ...models.dft.labeller import OutOfTime
-from ...models.dft.reference import describe_spin
 from ...phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
 from ...phases.system.grid import nearest_rung_K
 from ...structures.write import write_frames
@@ -37,7 +36,6 @@ from ..common.cells import HALTED
 from ..common.committee import KNOWN
 from ..common.fitter import judges
 from ..common.loop import FILE, model_of, set_aside
-from ..common.tables import describe_coverage
 from .cell_loop import AROUND, OF_BINARY, WANTED, CellLoop
 from .cell_runs import n_runs_of
 from .fits import GAIN, excess_of, fits_of
@@ -98,7 +96,7 @@ class DiagramLoop(CellLoop):
             kept = [self.labels.store.path, self.labels.folder]
             former = set_aside(self.file.folder, kept, self.state.path)
             logger.info(f"the input has changed: the results so far are now in {former}")
-            self._labels = self._open_labels(self.reference)
+            self.open_labels(self.reference)
         self.labels.confirm()
         if difference := self.labels.default_moments.adopt():
             self._set_aside_default_moments(difference)
@@ -122,11 +120,6 @@ class DiagramLoop(CellLoop):
             f"{former}; new rounds use all other results"
         )
         store.replace([x for x in store.frames if moments.correct(x) is x])
-
-    def describe_reference(self) -> list[str]:
-        """Return sentences on how the reference method treats spin and hot electrons."""
-        elements = self.system.file.settings.potential.elements
-        return [describe_spin(self.reference, elements), *describe_coverage(self.reference)]
 
     def sentence(self) -> str:
         return describe_outcome(self.state, self.labels.n_done, self.n_usual, self.method)
@@ -180,7 +173,7 @@ class DiagramLoop(CellLoop):
             own_K = rounds[-1].range_K if self.system.axis else np.multiply(middle_K, AROUND)
             return rounds[-1].guesses_K, [*map(float, own_K)]
         before_K = rounds[-1].guesses_K if rounds else []
-        runs = self._short_runs(number, potential)
+        runs = self.short_runs(number, potential)
         guesses_K = runs.melting_guesses_K(before_K, self.rng(number, 1))
         highest_K: dict[float, float] = {}  # of the crystals of each composition
         for static, kelvin in zip(self.statics, guesses_K, strict=True):
@@ -204,7 +197,7 @@ class DiagramLoop(CellLoop):
         if is_last or len(poor) >= _MOST_POOR:
             return True
         is_too_far = any(x.force_part > MOST_DISTANCE for x in entry.fits.values())
-        if is_too_far and not self._fits_single_points:  # a verification would be wasted
+        if is_too_far and not self.fits_single_points:  # a verification would be wasted
             return False
         if rounds[-1].n_points:
             return True
@@ -220,9 +213,9 @@ class DiagramLoop(CellLoop):
 
     def _has_data_in_range(self, entry: Round) -> bool:
         """Return whether any round has had short runs at about the temperatures of a new one."""
-        range_K = self._choose_range_of_runs_K(entry)
+        range_K = self.choose_range_of_runs_K(entry)
         ratios = (
-            np.divide(range_K, self._choose_range_of_runs_K(before))
+            np.divide(range_K, self.choose_range_of_runs_K(before))
             for before, after in pairwise([*self.state.rounds, entry])
             if self.has_sound_runs(after)
         )
