@@ -9,7 +9,7 @@ export OMP_NUM_THREADS ?= 1
 # set in many containers; every process would compile our modules anew
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate pictures simulate lint ruff mypy bench clean
+.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate pictures simulate lint ruff layers mypy bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -62,11 +62,14 @@ melting-point: install
 # the cache of ruff misses that a new folder changes the order of imports in other files
 export RUFF_NO_CACHE := true
 
-lint: ruff mypy
+lint: ruff layers mypy
 
 ruff: env
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+
+layers: env
+	$(BIN)/lint-imports --no-cache
 
 mypy: env
 	$(BIN)/mypy
@@ -83,7 +86,7 @@ SIDE_BY_SIDE = -n $(TEST_PROCESSES) --dist loadfile --no-loadscope-reorder --dur
 
 # the linter, every main path, and the cheapest tests; see tests/selection.py
 test:
-	$(MAKE) --jobs $(TEST_PROCESSES) plumed test-plugin ruff
+	$(MAKE) --jobs $(TEST_PROCESSES) plumed test-plugin ruff layers
 	$(MAKE) --jobs 2 test-plumed test-quick MARKS='not gpu' SELECT=--select=short
 
 test-rest:
@@ -97,6 +100,7 @@ test-all: test
 check:
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/lint-imports --no-cache
 	$(BIN)/pytest -q -m "not slow and not gpu" -n 2 --dist loadfile $$(grep -v '^#' tests/check.tsv | cut -f 2)
 
 # writes tests/quick_tests.tsv; TESTS=tests/ipi takes one folder

@@ -22,9 +22,9 @@ from ase.data import atomic_numbers, reference_states
 from ase.stress import full_3x3_to_voigt_6_stress
 
 from quorum_md.errors import progress
-from quorum_md.models.files import DATA
+from quorum_md.models.load import find_model
 
-FACTS = json.loads((DATA / "hea25.json").read_text())
+FACTS = json.loads(find_model("hea25").with_suffix(".json").read_text())
 ELEMENTS = FACTS["elements"]
 ERRORS = {row["group"]: row for row in FACTS["held_out"]}
 N_RUNS, N_LABELLED = 1500, 400
@@ -175,7 +175,7 @@ def draw(folder: Path) -> None:
             stress=rng.normal(stress_eV_A3, STRESS_ERROR_EV_A3),
         )
     drawn = folder / "hea25.pt"  # the description of the result names this file
-    save(with_new_members(MetatomicPotential(DATA / "hea25.pt"), frames), drawn)
+    save(with_new_members(MetatomicPotential(find_model("hea25")), frames), drawn)
     calibrate_on_alloys(folder)
 
 

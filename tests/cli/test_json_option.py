@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
+from ase.build import bulk
 
-from quorum_md.cli import COMMANDS, parser_of
+from quorum_md.cli import COMMANDS, main, parser_of
 
 INPUTS = {
     "check": "model s.xyz",
@@ -43,15 +44,10 @@ def test_forms(command, tmp_path, monkeypatch):
         assert args.json == target, form
 
 
-def test_an_input_may_follow_where_it_was_a_flag(tmp_path, monkeypatch):
+@pytest.mark.parametrize("structure", ["s.xyz", "ase.json"])
+def test_an_input_that_follows_by_mistake_is_not_replaced(structure, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    Path("ase.json").write_text('{"1": {"numbers": [1]}, "ids": [1]}')
-    Path("earlier.json").write_text('{"n_members": 8}')
-    for words, structure, target in (
-        ("--json model s.xyz", "s.xyz", "-"),
-        ("model --json s.xyz", "s.xyz", "-"),
-        ("model --json ase.json", "ase.json", "-"),
-        ("model --json earlier.json", None, "earlier.json"),
-    ):
-        args = parser_of("check").parse_args(words.split())
-        assert (args.model, args.structure, args.json) == ("model", structure, target)
+    bulk("Nb").write(structure)
+    before = Path(structure).read_bytes()
+    assert main(["check", "nbmotaw", "--json", structure]) == 2
+    assert structure in capsys.readouterr().err and Path(structure).read_bytes() == before

@@ -220,3 +220,9 @@ def of_case(name):
             assert main(command.split()) == 0, command
         text = Path("out.json").read_text() if "out.json" in command else printed.getvalue()
     return {f"json {name} {line}" for line in paths(json.loads(text))}
+
+
+if __name__ == "__main__":
+    lines = sorted(line for name in CASES for line in of_case(name))
+    target = Path(__file__).with_name("released") / "json_keys.txt"
+    target.write_text("".join(f"{line}\n" for line in lines), "utf-8")

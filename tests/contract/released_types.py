@@ -43,6 +43,8 @@ def alternatives(annotation):
         if name in ("Union", "Optional"):
             inner = {x for part in getattr(node.slice, "elts", [node.slice]) for x in names(part)}
             return inner | {"None"} if name == "Optional" else inner
+        if name == "PathLike":  # of this package
+            return {"str", "other"}
         name = {"Literal": "str", "NoneType": "None"}.get(name, name)
         return {name if name in BUILT_IN else "other"}
 

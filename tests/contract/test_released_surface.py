@@ -1,5 +1,8 @@
 """A program that follows the manual of the last release finds everything that it uses."""
 
+import ast
+import inspect
+import re
 from pathlib import Path
 
 import documented
@@ -18,6 +21,28 @@ def test_what_was_released_is_there():
     checkout = documented.Checkout(RELEASED.parents[2])
     lines = (RELEASED / "documented.txt").read_text("utf-8").splitlines()
     assert not [line for line in lines if not checkout.has(line.partition("\t")[0])]
+
+
+def test_examples_use_only_names_of_the_reference():
+    texts = documented.read_documentation(RELEASED.parents[2])
+    page = texts["docs/reference/python.md"]
+    assert "automodule" not in page
+    listed = {*re.findall(r"(?m)^\.\. auto\w+:: ([\w.]+)", page)}
+    known = [documented.resolve(name) for name in listed]
+    constants = {*re.findall(r"[`.]([A-Z_0-9]+)`", page)}
+    unlisted = set()
+    for path, text in texts.items():
+        trees = documented.parse_programs(path, text) if "quorum_md" in text else []
+        aliases = documented.list_imports(trees)
+        nodes = (node for tree in trees for node in ast.walk(tree))
+        for name in {*aliases.values(), *(documented.name_node(x, aliases) for x in nodes)} - {""}:
+            thing = documented.resolve(name)
+            is_of_module = "." in name and inspect.ismodule(
+                documented.resolve(name.rpartition(".")[0])
+            )
+            if is_of_module and not inspect.ismodule(thing) and all(thing is not x for x in known):
+                unlisted |= {f"{path}: {name}"} if name.split(".")[-1] not in constants else set()
+    assert not unlisted
 
 
 @pytest.mark.parametrize(

@@ -1,82 +1,17 @@
-"""Rules of the architecture: imports point one way, and analysis needs no engine."""
+"""Rules of the architecture. import-linter enforces the layers; see pyproject.toml."""
 
 import ast
 import re
+import tomllib
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
-import pytest
-
-PACKAGE = Path(__file__).parents[2] / "driver" / "quorum_md"
-# a part may import those above it
-ORDER = [
-    "errors",
-    "units",
-    "arrays",
-    "_messages",
-    "_io",
-    "_parsing",
-    "_processes",
-    "_physics",
-    "neighbours",
-    "structures",
-    "averages",
-    "observables",
-    "models",
-    "order_parameters",
-    "runs",
-    "analysis",
-    "swaps",
-    "_dft",
-    "lammps",
-    "ipi",
-    "_material",
-    "figures",
-    "diagram",
-    "exchange",
-    "magnetism",
-    "pinning",
-    "phases",
-    "verification",
-    "tuning",
-    "_active_learning",
-    "_from_potential",
-    "_from_dft",
-    "_phase_diagram",
-    "learning",
-    "_report",
-    "cli",
-]
-# the folders of `phases`; each may import those before it
-STAGES = [
-    "_system",
-    "_blocks",
-    "_sampling",
-    "_search",
-    "_fit",
-    "_planning",
-    "_output",
-    "_execution",
-]
-# each workflow, with the others that it builds on
-WORKFLOWS = {
-    "exchange": (),
-    "pinning": (),
-    "phases": (),
-    "verification": ("pinning", "phases"),
-    "tuning": ("phases", "verification"),
-    "_from_potential": ("phases", "verification"),
-    "_from_dft": ("phases", "verification"),
-    "learning": ("pinning", "phases", "verification", "_from_dft"),
-}
-# parts that may use any workflow before them
-USERS = {"", "_compat", "_active_learning", "_phase_diagram", "_report", "cli"}
-# parts outside the order: data, and the released names and paths of all layers
-UNORDERED = {"_compat", "_version", "data"}
-# parts that import nothing of `HEAVY`
-FREE = {"diagram", "averages", "structures", "observables", "order_parameters", "runs", "swaps"}
-HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}
+ROOT = Path(__file__).parents[2]
+PACKAGE = ROOT / "driver" / "quorum_md"
+PACKAGES = {path.parent.name for path in PACKAGE.glob("*/__init__.py")}
+# packages that judge or steer runs
+JUDGING = "averages runs analysis exchange pinning diagram phases verification tuning learning api"
 
 
 def name_of(path):
@@ -106,69 +41,51 @@ def imports_in(module, path):
             yield from (name if name in MODULES else stem for name in names)
 
 
-@pytest.mark.parametrize("part", ORDER)
-def test_imports_go_one_way(part):
-    later = ORDER[ORDER.index(part) + 1 :]
-    for module in MODULES:
-        if module.split(".")[1:2] == [part]:
-            names = set(imports(module))
-            assert not {n for n in names if n.split(".")[1:2] and n.split(".")[1] in later}, module
-            assert part not in FREE or not {n.split(".")[0] for n in names} & HEAVY, module
+def is_private(name):
+    return name.startswith("_") and not name.startswith("__")
 
 
-@pytest.mark.parametrize("stage", STAGES)
-def test_a_stage_of_phases_imports_only_earlier_ones(stage):
-    allowed = [[name] for name in STAGES[: STAGES.index(stage) + 1]]
-    modules = [name for name in MODULES if name.startswith(f"quorum_md.phases.{stage}.")]
-    assert modules
-    for module in modules:
-        for name in imports(module):
-            parts = name.split(".")
-            assert parts[:2] != ["quorum_md", "phases"] or parts[2:3] in allowed, (module, name)
+def test_there_are_few_packages_and_no_private_modules():
+    assert len(PACKAGES) <= 22
+    private = {name for name in MODULES if any(map(is_private, name.split(".")))}
+    # model files name the second one
+    assert private == {"quorum_md._version", "quorum_md.models.density._charged"}
 
 
-def test_the_stages_of_contributing_hold_all_of_phases():
-    text = (PACKAGE.parents[1] / "CONTRIBUTING.md").read_text("utf-8")
-    section = text.split("## The stages of `phases`")[1].split("\n#")[0]
-    assert re.findall(r"(?m)^\| `(\w+)` \|", section)[::-1] == STAGES
-    parts = {name.split(".")[2] for name in MODULES if name.startswith("quorum_md.phases.")}
-    assert parts - {*STAGES} == {"_diagram", "_inner"}
+def list_private_imports(source):
+    """Return the private names of the package that a source imports, or takes from a module."""
+    tree = ast.parse(source)
+    last_words = {name.rpartition(".")[2] for name in MODULES}
+    found = []
+    modules = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.ImportFrom) and (node.level or node.module.startswith("quorum_md")):
+            found += [x.name for x in node.names if is_private(x.name) and x.name != "_charged"]
+            modules |= {x.asname or x.name for x in node.names if x.name in last_words}
+    attributes = (x for x in ast.walk(tree) if isinstance(x, ast.Attribute) and is_private(x.attr))
+    return found + [x.attr for x in attributes if ast.unparse(x.value) in modules]
 
 
-def test_the_layers_of_contributing_list_the_package():
-    text = (PACKAGE.parents[1] / "CONTRIBUTING.md").read_text("utf-8")
-    rows = re.findall(r"(?m)^\| [^|]+\| (`.*?) \|", text.split("## Layers")[1].split("\n## ")[0])
-    layers = [re.findall(r"`(\w+)`", row) for row in reversed(rows)]
-    parts = {name.split(".")[1] for name in MODULES if "." in name} | {"data"}
-    assert {part for layer in layers for part in layer} == parts == {*ORDER} | UNORDERED
-    assert [part for layer in layers for part in layer if part not in UNORDERED] == ORDER
+def test_no_file_imports_a_private_name_of_another_one():
+    sample = "from .run import _a, b\nfrom quorum_md.base import files\nfiles._c, b._d"
+    assert list_private_imports(sample) == ["_a", "_c"]
+    folders = (ROOT / name for name in ("driver", "tests", "examples", "docs", "inputs"))
+    paths = [ROOT / "setup.py", *(path for x in folders for path in x.rglob("*.py"))]
+    found = {path: list_private_imports(path.read_text("utf-8")) for path in paths}
+    assert not {path: names for path, names in found.items() if names}
 
 
-@pytest.mark.parametrize(
-    "part", ["_active_learning", "_from_potential", "_from_dft", "_phase_diagram", "phases"]
-)
-def test_diagrams_need_nothing_of_learn(part):
-    names = {name for x in MODULES if x.startswith(f"quorum_md.{part}.") for name in imports(x)}
-    assert names and not {name for name in names if name.startswith("quorum_md.learning.averages")}
+def test_no_file_is_too_long_for_one_job():
+    lengths = {name: len(path.read_text("utf-8").splitlines()) for name, path in MODULES.items()}
+    assert not {name: n_lines for name, n_lines in lengths.items() if n_lines > 650}
 
 
-def test_a_workflow_is_used_through_one_door():
-    """Others import the package itself, as users do, or its `_inner`."""
-    for module in MODULES:
-        own = (*module.split("."), "")[1]
-        for name in imports(module):
-            package, part, *inside = (*name.split("."), "")
-            if package == "quorum_md" and part in WORKFLOWS and part != own:
-                assert own in USERS or part in WORKFLOWS.get(own, ()), (module, name)
-                assert inside[0] in ("", "_inner"), (module, name)
-
-
-def test_a_diagram_knows_no_engine_and_no_run_file():
-    unwanted = {"_dft", "_material", "ipi", "lammps", "models", "runs", "tomllib"}
-    for module in (name for name in MODULES if name.startswith("quorum_md.diagram")):
-        parts = {name.removeprefix("quorum_md.").partition(".")[0] for name in imports(module)}
-        assert not parts & unwanted, module
-        assert "quorum_md.base.run_file" not in imports(module), module
+def test_contributing_has_the_layers_that_are_enforced():
+    text = (ROOT / "CONTRIBUTING.md").read_text("utf-8").split("## Layers")[1].split("\n## ")[0]
+    rows = re.findall(r"(?m)^\| [^|]+\| (`.*?) \|", text)
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))
+    layers = project["tool"]["importlinter"]["contracts"][0]["layers"]
+    assert re.findall(r"`(\w+)`", " ".join(rows)) == re.findall(r"\w+", " ".join(layers))
 
 
 def test_no_code_searches_the_text_of_a_reason():
@@ -176,17 +93,7 @@ def test_no_code_searches_the_text_of_a_reason():
     is_reason = re.compile(r"(reason|doubt|change|sentence|\.fact|\.advice|error\))('\]|s\[0\])?$")
     cuts = {"startswith", "endswith", "partition", "rpartition", "split", "removeprefix", "replace"}
     for module, path in MODULES.items():
-        if not {*module.split(".")[1:2]} & {
-            *WORKFLOWS,
-            "_active_learning",
-            "_phase_diagram",
-            "_material",
-            "_report",
-            "diagram",
-            "averages",
-            "analysis",
-            "runs",
-        }:
+        if not {*module.split(".")[1:2]} & {*JUDGING.split()}:
             continue
         for node in ast.walk(ast.parse(path.read_text())):
             searched = node.value if isinstance(node, ast.Attribute) and node.attr in cuts else None
@@ -284,8 +191,7 @@ def test_conversion_factors_live_in_units():
 
 
 def test_the_quick_check_has_a_test_of_every_package():
-    root = PACKAGE.parents[1]
-    rows = dict(x.split("\t") for x in (root / "tests/check.tsv").read_text().splitlines()[1:])
-    assert {name for name in ORDER if (PACKAGE / name).is_dir()} <= rows.keys()
+    rows = dict(x.split("\t") for x in (ROOT / "tests/check.tsv").read_text().splitlines()[1:])
+    assert PACKAGES <= rows.keys()
     for file, _, name in (test.partition("::") for test in rows.values()):
-        assert f"def {name}(" in (root / file).read_text() if name else (root / file).exists()
+        assert f"def {name}(" in (ROOT / file).read_text() if name else (ROOT / file).exists()

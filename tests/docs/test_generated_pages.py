@@ -87,11 +87,3 @@ def test_every_key_of_a_record_is_described(tmp_path):
         assert not undescribed(content, "records.md", "the-file")
     content["runs"]["0"]["new"] = None
     assert undescribed(content, "records.md", "the-file") == {"runs.0.new"}
-
-
-def test_every_module_of_the_base_is_in_the_table():
-    section = (ROOT / "CONTRIBUTING.md").read_text().partition("| package | module | holds |")[2]
-    rows = re.findall(r"^\|([^|]*)\| (`[^|]+) \|", section.partition("\n\n")[0], re.M)
-    packages, listed = (re.findall(r"`(\w+)`", " ".join(x)) for x in zip(*rows, strict=True))
-    modules = {x.stem for name in packages for x in (ROOT / "driver/quorum_md" / name).glob("*.py")}
-    assert {*listed} == modules - {"__init__"}

@@ -14,7 +14,6 @@ from ase.io import read, write
 from label_tools import copper
 from output_tools import outcar_head, outcar_step
 from quorum_md.errors import QuorumWarning
-from quorum_md.lammps.cells import nearest_distance
 from quorum_md.learning.averages.input import read_learn
 from quorum_md.learning.averages.labels import Labels
 from quorum_md.learning.common.cells import (
@@ -22,7 +21,6 @@ from quorum_md.learning.common.cells import (
     k_points,
     large_cell,
     near_structures,
-    random_packings,
     small_cells,
 )
 from quorum_md.models.dft.labeller import NeedsPerson
@@ -82,15 +80,6 @@ def test_large_cells_are_compact():
         lengths = large_cell(bulk(name), n_atoms).cell.lengths()
         assert lengths.max() < 1.4 * lengths.min()
     assert len(large_cell(bulk("Si"), 64)) == 64
-
-
-def test_atoms_of_random_packings_do_not_overlap():
-    cell = bulk("Si", cubic=True) * (2, 1, 1)
-    structures = random_packings([cell], 10, np.random.default_rng(0))
-    closest = [nearest_distance(atoms) / nearest_distance(cell) for atoms in structures]
-    assert 0.75 < min(closest) and max(closest) < 1.05
-    volumes = [atoms.get_volume() / cell.get_volume() for atoms in structures]
-    assert 0.72 < min(volumes) < 0.9 and 1.1 < max(volumes) < 1.61
 
 
 @pytest.mark.parametrize("name, degrees", [("Cu", 90), ("Fe", 90), ("Mg", 60)])

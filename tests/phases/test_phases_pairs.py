@@ -228,7 +228,7 @@ def test_both_references_of_a_melt_give_the_equation_of_state(tmp_path, monkeypa
     assert anchor_in(diagram).step_ratio and anchor_in(diagram).is_from_gas == is_from_gas
     assert abs(found.mean - exact) < 3 * found.sampling_error < 0.04
     # the constant and the shells of the fluid matter only if the melt was switched to it
-    for name in ("_blocks.reference._FLUID_EXCESS_KT", "_fit.shells.FLUID_POLE"):
+    for name in ("blocks.reference._FLUID_EXCESS_KT", "fit.shells.FLUID_POLE"):
         with monkeypatch.context() as patch:
             patch.setattr(f"quorum_md.phases.{name}", 7.0)
             other_eV = anchor_in(analyse(str(tmp_path / "phases.toml"))).value_eV

@@ -15,7 +15,7 @@ from ...base.launch import settle_ranks
 from ...base.progress_log import logger
 from ...models import load_potential
 from ...models.dft.code import name_method
-from ...models.dft.reference import LEAST_TRAINING_K, PERFECT, Reference
+from ...models.dft.reference import LEAST_TRAINING_K, PERFECT, Reference, describe_spin
 from ...phases.output.report import list_box_warnings
 from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.selection import Search
@@ -24,6 +24,7 @@ from ...verification.single_points import BatchPlan
 from ..common.cells import COLLIDING, MIXED, USUAL_ATOMS, has_order
 from ..common.fitter import Fitter
 from ..common.loop import Loop, largest_spread_eV, model_of
+from ..common.tables import describe_coverage
 from .cell_runs import ShortRuns, n_runs_of
 from .cells import Cells, DiagramLabels, atoms_by_time, n_first_of, stiffness_eV_A2
 from .crystals import (

@@ -142,7 +142,8 @@ def test_each_pair_gets_the_row_of_its_distance():
 def test_the_manual_states_every_limit():
     page = (ROOT / "docs" / "reference" / "limits.md").read_text()
     stated = [int(text.replace(" ", "")) for text in re.findall(r"(?m)\| ([\d ]+) \|$", page)]
-    assert sorted(stated) == sorted(x for name, x in vars(checks).items() if name.isupper())
+    limits = [x for name, x in vars(checks).items() if name.isupper() and name[0] != "_"]
+    assert sorted(stated) == sorted(limits)
 
 
 @pytest.mark.parametrize(
