@@ -57,6 +57,16 @@ def watched_for_progress(tmp_path_factory):
     hangs.folders.append(tmp_path_factory.getbasetemp())
 
 
+@pytest.fixture
+def said():
+    """The lines on the progress that the package logs during a test."""
+    from quorum_md.base.progress_log import listening
+
+    lines = []
+    with listening(lines.append):
+        yield lines
+
+
 @pytest.fixture(scope="session")
 def lj_file(tmp_path_factory):
     """Lennard-Jones committee of 5 for Ar in (Å, eV): σ = 3 Å, ε = 0.1 eV, cutoff 6.5 Å."""

@@ -95,7 +95,7 @@ def test_a_wrong_barostat_is_named(factor):
     """A barostat whose volume fluctuates too much or too little is reported."""
     ratios = work(np.random.default_rng(3), 2000, 40, loud=1.0, factor=factor, memory=0.7)
     assert np.mean([ratio for ratio, _ in ratios]) == pytest.approx(factor, abs=0.1)
-    assert all("the barostat samples another" in barostat_doubt(*ratio) for ratio in ratios)
+    assert all("the barostat samples another" in str(barostat_doubt(*ratio)) for ratio in ratios)
 
 
 def test_berendsen_is_named():
@@ -104,5 +104,5 @@ def test_berendsen_is_named():
     kinetic, potential = energies(rng, 2000, 20, 30, memory=1.0, berendsen=0.1)
     hot = energies(rng, 2000, 20, 30, memory=1.0, berendsen=0.1, kT=1.2 * KT)[1]
     for k, u, other in zip(kinetic[:, 200:], potential[:, 200:], hot[:, 200:], strict=True):
-        assert "the thermostat samples another ensemble" in thermostat_doubt(*heat(k, u))
-        assert "energies grow" in fluctuation_doubt(*growth_ratio(u, other, KT, 1.2 * KT))
+        assert "the thermostat samples another ensemble" in str(thermostat_doubt(*heat(k, u)))
+        assert "energies grow" in str(fluctuation_doubt(*growth_ratio(u, other, KT, 1.2 * KT)))

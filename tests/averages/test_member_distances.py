@@ -18,7 +18,7 @@ def test_a_reason_names_the_far_members_with_the_farthest_first():
     assert not judge_distances(np.array([0.1, 0.334, np.nan]), "run {members}")
     (one,) = judge_distances(np.array([0.1, 0.41, np.nan]), "run {members}", where="fcc")
     assert (one.kind, one.level, one.advice) == ("far_members", "doubtful", "run member 1")
-    assert one.startswith("in fcc, member 1 is") and "ε = 0.41, limit 0.33" in one
+    assert str(one).startswith("in fcc, member 1 is") and "ε = 0.41, limit 0.33" in str(one)
     (two,) = judge_distances(np.array([0.25, 0.1, 0.5]), "run {members}", limit=0.2)
     assert two.advice == "run members 2 and 0"
     (many,) = judge_distances(np.linspace(0.4, 0.5, 32), "run {members}")

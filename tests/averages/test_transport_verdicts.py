@@ -120,7 +120,7 @@ def test_a_solid_must_have_vibrated_often(period, expected):
 def test_a_stress_that_stays_gives_no_viscosity():
     stress = dict(zip(("Pxy", "Pxz", "Pyz"), (CURRENT + [2, 0, 0]).T, strict=True))
     measured = measure([table(stress)], VISCOSITY, None, None)
-    assert measured.verdict == "invalid" and "system is a liquid" in measured.doubts[0]
+    assert measured.verdict == "invalid" and "system is a liquid" in str(measured.doubts[0])
 
 
 # --- Several runs ---------------------------------------------------------------------------------

@@ -40,7 +40,7 @@ def test_ranks_in_a_step_of_slurm_do_not_call_srun(monkeypatch, install, tmp_pat
     job = {"JOBID": 7, "NODELIST": "localhost", "NNODES": 1, "TASKS_PER_NODE": 1, "CPUS_ON_NODE": 2}
     for name, value in job.items():
         monkeypatch.setenv(f"SLURM_{name}", str(value))
-    assert launch.settle_ranks("auto", pytest.fail) == 2
+    assert launch.settle_ranks("auto") == 2
     assert not (tmp_path / "called").exists()
 
 
@@ -98,10 +98,11 @@ def test_the_command_sets_its_threads_before_numpy_reads_them():
 
 
 @pytest.mark.parametrize(("name", "value"), [("OMP_NUM_THREADS", "4"), ("SLURM_CPUS_ON_NODE", "1")])
-def test_auto_says_what_limits_it_to_one_rank(monkeypatch, capsys, name, value):
+def test_auto_says_what_limits_it_to_one_rank(monkeypatch, said, name, value):
     monkeypatch.setenv(name, value)
-    assert launch.settle_ranks(1, pytest.fail) == launch.settle_ranks("auto", print) == 1
-    assert f"{name} is {value}" in capsys.readouterr().out
+    assert launch.settle_ranks(1) == launch.settle_ranks("auto") == 1
+    (line,) = said
+    assert f"{name} is {value}" in line
 
 
 @pytest.mark.parametrize(
@@ -115,20 +116,21 @@ def test_auto_says_what_limits_it_to_one_rank(monkeypatch, capsys, name, value):
     ],
     ids=["refuses", "another MPI", "no module", "silent", "hangs"],
 )
-def test_ranks_that_do_not_start(monkeypatch, install, capsys, script, cause):
+def test_ranks_that_do_not_start(monkeypatch, install, said, script, cause):
     install("mpiexec", script)
     if "sleep" in script:
         monkeypatch.setattr(launch, "_TRIAL_S", 0.1)
-    assert launch.settle_ranks("auto", print) == 1
-    assert cause in capsys.readouterr().out
+    assert launch.settle_ranks("auto") == 1
     with pytest.raises(QuorumError, match=f"{cause}.*give ranks = 1"):
-        launch.settle_ranks(2, pytest.fail)
+        launch.settle_ranks(2)
+    (line,) = said
+    assert cause in line
 
 
 def test_a_job_of_several_ranks_cannot_continue_on_one(install):
     install("mpiexec", "exit 1")
     with pytest.raises(QuorumError, match="give ranks_per_job = 1"):
-        launch.settle_ranks("auto", pytest.fail, per_job=2)
+        launch.settle_ranks("auto", per_job=2)
 
 
 @pytest.mark.parametrize("code", [0, 1, 2, 3])

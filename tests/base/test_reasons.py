@@ -23,11 +23,13 @@ REASON = Reason(Kind.DRIFT, "it moves (a; b)", "wait", "invalid")
 
 
 @pytest.mark.parametrize("again", [copy.deepcopy, lambda x: pickle.loads(pickle.dumps(x))])
-def test_a_reason_is_a_sentence_that_keeps_its_parts(again):
-    assert again(REASON) == "it moves (a; b); wait" and vars(again(REASON)) == vars(REASON)
+def test_a_reason_has_a_sentence_and_keeps_its_parts(again):
+    assert str(again(REASON)) == "it moves (a; b); wait" and vars(again(REASON)) == vars(REASON)
     error = again(QuorumError(Problem("is odd", "change it", "key")))
     assert str(error) == "key: is odd; change it" and problem_in(error).fact == "is odd"
-    assert verdict_of([]) == "ok" and verdict_of(["a user's own", REASON]) == "invalid"
+    assert (
+        verdict_of([]) == "ok" and verdict_of([REASON.but(level="doubtful"), REASON]) == "invalid"
+    )
 
 
 def test_files_keep_the_kind_whatever_the_words_are():
@@ -72,7 +74,7 @@ def test_a_spoilt_frame_does_not_make_the_dft_value_of_a_drifting_run_ok():
         assert value.reason_kinds == [kind]
         assert DftValue(value, Correction("x", 300.0, 0.0, 0.01, 0.01)).verdict == "doubtful"
         series[0], energies_eV[0] = 4.0, 200 * energies_eV[0]
-    value.reasons = [Reason(Kind.HIGHER_ORDERS, "in any words")]
+    value.reason_details = [Reason(Kind.HIGHER_ORDERS, "in any words")]
     assert DftValue(value, Correction("x", 300.0, 0.0, 0.01, 0.01)).verdict == "ok"
 
 

@@ -33,7 +33,7 @@ def make_slurm(tmp_path, monkeypatch):
 def label(folder, options="", submits_only=True):
     code = Code(folder, f"sbatch {options} dft.sh {{input}} {{output}}")
     reference = Reference(code, submits_only=submits_only)
-    return Labeller(reference, Store(folder / "run"), tell=print).label(STRUCTURES)
+    return Labeller(reference, Store(folder / "run")).label(STRUCTURES)
 
 
 def submit(folder, options=""):

@@ -240,7 +240,7 @@ def run_unchecked(folder):
         "from quorum_md.cli import main\n"
         "from quorum_md.exchange import rehearsal, layout\n"
         "layout.judge = lambda *_, **__: rehearsal.Judgement()\n"
-        "layout.LammpsStates._find_changes = lambda _: ''\n"
+        "layout.LammpsStates.find_changes = lambda _: ''\n"
         "sys.exit(main(['remd', 'run.toml']))\n"
     )
     words = [sys.executable, "-c", program]
@@ -294,8 +294,10 @@ def test_columns_show_edges_that_travel_with_their_replicas(tmp_path, name, edge
     run_unchecked(tmp_path)
     for run in read_records(tmp_path / "remd" / "records.h5", discard=0):
         doubts = check_ensemble(replace(run, doubts=(), sampling=Sampling())).doubts
-        found = [x for x in doubts if "the replicas differ" in x]
-        assert [f"the edge {edge} of the cell (7.2864 to" in x for x in found] == [True] * len(edge)
+        found = [x for x in doubts if "the replicas differ" in str(x)]
+        assert [f"the edge {edge} of the cell (7.2864 to" in str(x) for x in found] == [True] * len(
+            edge
+        )
 
 
 def test_held_atoms_on_the_faces_of_a_breathing_box_keep_their_neighbours(tmp_path):

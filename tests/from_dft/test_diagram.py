@@ -328,23 +328,21 @@ def test_the_hull_is_that_of_all_mixtures():
     assert measure_above_hull_eV(*np.transpose(points)) == pytest.approx([0, 0.05, 0.1, 0, 0, 0])
 
 
-def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
+def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch, said):
     monkeypatch.setattr("quorum_md.phases.system.prototypes.PROTOTYPES", PROTOTYPES[:2])
     folder = prepare(f'{DFT}[search]\nformula = "Cu"\nfiles = ["mine.cif"]\nabove_hull_meV = 5')
     write("mine.cif", bulk("Cu", "bct", 2.65, c=3.45, orthorhombic=False))
-    file, said = read_diagram("phases.toml"), []
+    file = read_diagram("phases.toml")
     assert search.kept_search(file) is None
-    phases = searched(file, make_reference(file), np.inf, said.append).phases
+    phases = searched(file, make_reference(file), np.inf).phases
     assert [*phases] == ["mine", "melt"] and "the same as mine" in said[-1]  # it has become fcc
     crystal = read(folder / phases["mine"].file)
     assert (4 * crystal.get_volume() / len(crystal)) ** (1 / 3) == pytest.approx(3.59, abs=0.005)
-    assert (
-        searched(file, make_reference(file), 0.0, said.append).phases == phases
-    )  # with no time left
+    assert searched(file, make_reference(file), 0.0).phases == phases  # with no time left
     assert [x["name"] for x in loop_of().search.numbers() if x["is_phase"]] == ["mine"]
     change("dft.py", "EMT()", "EMT(asap_cutoff=True)")  # the loop has no result to compare yet
     with pytest.raises(OutOfTime):
-        searched(file, make_reference(file), 0.0, said.append)
+        searched(file, make_reference(file), 0.0)
     change("phases.toml", "= 5", "= 50")
     assert [*search.kept_search(read_diagram("phases.toml")).phases] == ["mine", "bcc", "melt"]
     loop = loop_of()
@@ -565,7 +563,7 @@ def test_the_next_step_lowers_the_largest_part_of_the_error(errors_K, impossible
 )
 def test_the_cutoff_holds_fifty_neighbours_unless_it_is_given(prepare, table, volume_A3, cutoff_A):
     prepare(f"{DFT}[committee]\n{table}\n{COPPER}")
-    assert Fitter(read_diagram("phases.toml"), None, print, volume_A3).cutoff_A == cutoff_A
+    assert Fitter(read_diagram("phases.toml"), None, volume_A3).cutoff_A == cutoff_A
 
 
 @pytest.mark.parametrize(("version", "error", "is_done"), [(2, 0.25, 0), (2, 0.4, 1), (3, 0.25, 1)])

@@ -134,7 +134,7 @@ def calculator(atoms):
     def rank(limit):
         Path("phases.toml").write_text(text + limit)
         start = make_start_file(read_diagram("phases.toml"))
-        searched(start, make_reference(start), np.inf, print)
+        searched(start, make_reference(start), np.inf)
         loop = report.opened("phases.toml")
         loop._check_ranking([*map(loop._prepare_crystal, loop._list_ranked())])
         return loop.settings.phases

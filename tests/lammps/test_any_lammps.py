@@ -185,7 +185,7 @@ import lammps
 from quorum_md.lammps.replica import Replica
 
 os.environ["XDG_CACHE_HOME"] = {os.environ["XDG_CACHE_HOME"]!r}
-Replica(MPI.COMM_SELF, "state", Path("log"), {{}})._open()
+Replica(MPI.COMM_SELF, "state", Path("log"), {{}}).open()
 assert lammps.lammps(cmdargs=["-log", "none"]).has_style("pair", "quorum")
 """
     empty_cache = os.environ | {"XDG_CACHE_HOME": str(tmp_path)}

@@ -261,11 +261,11 @@ class FakeRun:
     """A run whose sampling error falls as 1/√steps."""
 
     def __init__(self, folder, sampling, model, reasons=()):
-        self.folder, self._n_steps, self.given = folder, 1000, (sampling, model, [*reasons])
+        self.folder, self.n_steps, self.given = folder, 1000, (sampling, model, [*reasons])
 
     def sampled(self):
         sampling, model, reasons = self.given
-        errors = sampling * (1000 / self._n_steps) ** 0.5, model
+        errors = sampling * (1000 / self.n_steps) ** 0.5, model
         verdict = "doubtful" if reasons else "ok"
         return Sampled(Value(300.0, 1.0, *errors, verdict, reasons, observable="a"), [self])
 

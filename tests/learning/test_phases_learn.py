@@ -47,8 +47,8 @@ class Loop:
 
     def __init__(self, *texts):
         Path("learn.toml").write_text(INPUT.format(*texts))
-        file, self.said = read_learn("learn.toml"), []
-        self.goal = goal_of(make_plan(file), Folder(file, tell=self.said.append))
+        file = read_learn("learn.toml")
+        self.goal = goal_of(make_plan(file), Folder(file))
         (model := file.folder / "round-01" / "model.pt").parent.mkdir(parents=True, exist_ok=True)
         model.touch()
         self.given = model, None, [Conditions(texts[1], 0.0, 1.0, 16)]
@@ -63,8 +63,11 @@ def phases(use, monkeypatch):  # noqa: F811
     """`quorum phases` runs in this process, and pinning finds 1000 K."""
     for name, a in (("fcc", 3.6), ("bcc", 2.9)):
         bulk("Cu", name, a=a, cubic=True).write(f"{name}.xyz", format="extxyz")
-    monkeypatch.setattr(_by_phases, "start", lambda words, folder, *_: str(folder / words[-1]))
-    monkeypatch.setattr(_by_phases, "watch", lambda path, *_: run(path, Alone()))
+
+    def run_here(words, folder, *_):
+        return run(str(folder / words[-1]), Alone())
+
+    monkeypatch.setattr(_by_phases, "run_quorum", run_here)
     monkeypatch.setattr(_by_phases, "has_fix_gjf", lambda: True)
     monkeypatch.setattr("quorum_md.learning.averages.plan._check_box", lambda *_: None)
     monkeypatch.setattr(melting_point, "early_melting_point", lambda *_: Value(1, model_error=0.0))
@@ -83,27 +86,29 @@ def score(value, exact_K):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guess_K", [800, 1900])
-def test_a_melting_point_is_found_from_a_far_guess(phases, guess_K):
+def test_a_melting_point_is_found_from_a_far_guess(phases, guess_K, said):
     crystal = replace(CRYSTAL, change=lambda T, P, x: MELTS if T > 1500 else "")
     melt = replace(MELT, change=lambda T, P, x: FREEZES if T < 1000 else "")
     phases({"crystal": crystal, "melt": melt})
     value = (loop := Loop("melting_point", guess_K, 8, "")).value()
     assert abs(score(value, 1250)) < 3 and value.is_met(8) and value.temperature_K == guess_K
     assert value.model_error == pytest.approx(OFFSETS_EV.std(ddof=1) / 1.2 / K, rel=0.1)
-    assert not any("pinning" in line for line in loop.said)
+    assert not any("pinning" in line for line in said)
     assert loop.goal.lengthen(*loop.given, [value])
     assert loop.value().sampling_error < 0.75 * value.sampling_error
 
 
-def test_a_melt_that_does_not_flow_is_pinned(phases):
+def test_a_melt_that_does_not_flow_is_pinned(phases, said):
     melt = replace(MELT, change=lambda T, P, x: DOES_NOT_FLOW if T < 1320 else "")
     phases({"crystal": CRYSTAL, "melt": melt})
     assert (loop := Loop("melting_point", 1300, 20, "")).value().mean == 1000
-    assert "pinning in place of free energies, as melt is unstable at 1280 K" in loop.said[1]
-    assert loop.value().mean == 1000 and len(loop.said) == 3  # nothing runs again
+    assert "pinning in place of free energies, as melt is unstable at 1280 K" in said[1]
+    assert loop.value().mean == 1000 and len(said) == 3  # nothing runs again
 
 
-def test_a_crystal_without_an_anchor_is_pinned_unless_the_input_forbids_it(phases, monkeypatch):
+def test_a_crystal_without_an_anchor_is_pinned_unless_the_input_forbids_it(
+    phases, monkeypatch, said
+):
     def anchor_block(model, *job, plain=made_up_phases.anchor_block):
         return plain(model, *job) | {"change": LEAVES_SITES if model is CRYSTAL else ""}
 
@@ -112,8 +117,9 @@ def test_a_crystal_without_an_anchor_is_pinned_unless_the_input_forbids_it(phase
     phases({"crystal": CRYSTAL, "melt": MELT})
     value = Loop("melting_point", 1300, 20, 'method = "phases"').value()
     assert value.is_unknown and "its thermodynamic integration fails" in value.reasons[0]
-    assert (loop := Loop("melting_point", 1300, 20, "")).value().mean == 1000
-    assert any("as crystal has no free energy" in line for line in loop.said)
+    said.clear()
+    assert Loop("melting_point", 1300, 20, "").value().mean == 1000
+    assert any("as crystal has no free energy" in line for line in said)
 
 
 def test_a_committee_that_explodes_gets_more_data_and_is_not_pinned(phases, monkeypatch):

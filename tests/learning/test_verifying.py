@@ -244,10 +244,10 @@ def test_errors_of_one_run_add_linearly_and_those_of_others_in_squares():
         assert [*shift.value, *shift.point_error, *shift.run_error] == pytest.approx([0.5, *errors])
 
 
-def test_warnings_on_the_data_are_told_once_with_advice_for_learn():
-    said, told = [], set()
+def test_warnings_on_the_data_are_told_once_with_advice_for_learn(said):
+    told = set()
     for off_GPa in (1.2, 1.3):
-        with telling_warnings(said.append, told), worded(REMEDIES):
+        with telling_warnings(told), worded(REMEDIES):
             warn(Reason(Kind.FEW_SINGLE_POINTS, "fit: α rests on 12 held-out structures"))
             warn(f"off by {off_GPa}; correct it, or {Remedy.NO_STRESS_OF_SOME}")
     assert said == ["  warning: off by 1.2; correct it, or set stress = false in [dft]"]

@@ -34,7 +34,7 @@ def calculator(atoms):
 def labeller(tmp_path):
     (tmp_path / "dft.py").write_text(DFT)
     code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
-    made = Labeller(Reference(code), Store(tmp_path / "learn"), tell=lambda _: None)
+    made = Labeller(Reference(code), Store(tmp_path / "learn"))
     yield made
     made.close()
 
@@ -112,7 +112,7 @@ def calculator(atoms):
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     monkeypatch.setattr("quorum_md.models.dft.workers.n_cores", lambda: 6)
     code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
-    labeller = Labeller(Reference(code, n_ranks=2), Store(tmp_path / "learn"), tell=lambda _: None)
+    labeller = Labeller(Reference(code, n_ranks=2), Store(tmp_path / "learn"))
     labeller.label(cells(1, 2, 4))
     labeller.close()
     assert [*map(len, labeller.frames)] == [1, 2, 4]

@@ -127,7 +127,7 @@ def test_verdict(tau, start, size_error_K, verdict, advice):
     run = Sampled(np.array([800.0, 990.0, 1200.0]), np.zeros((1000, 3, 1)), order2, 512)
     found, reasons = judge(run, 1000.0, size_error_K)
     assert found == verdict
-    assert advice in " ".join(reasons) and bool(reasons) == bool(advice)
+    assert advice in " ".join(map(str, reasons)) and bool(reasons) == bool(advice)
 
 
 @pytest.mark.slow

@@ -74,7 +74,9 @@ def test_files_of_released_versions_keep_their_alarms(tmp_path):
     of_ipi = of_ipi_properties(tmp_path / "simulation.out", 0)
     assert table.departures == of_ipi == (Departure(100, 200, FINDING),)
     assert line_of(100, FINDING) == outside
-    assert of_ipi[0].sentence.startswith("the run extrapolated beyond the training data at step")
+    assert str(of_ipi[0].sentence).startswith(
+        "the run extrapolated beyond the training data at step"
+    )
 
 
 @pytest.mark.parametrize(

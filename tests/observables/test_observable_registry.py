@@ -227,7 +227,7 @@ def test_restarts_and_beads(tmp_path):
     series = compute(spread, first)
     keep = [0, 1, 4, 5, 6, 7]
     np.testing.assert_allclose(series.values, positions[0, keep].std(axis=(1, 2)), rtol=1e-5)
-    assert "2 frames of a branch that a restart replaced" in series.notes[-1]
+    assert "2 frames of a branch that a restart replaced" in str(series.notes[-1])
     both = compute(spread, [first, second])
     assert both.steps.tolist() == [0, 2, 4, 6, 8]
     expected = positions[:, keep[:-1]].std(axis=(2, 3)).mean(axis=0)
@@ -239,8 +239,8 @@ def test_restarts_and_beads(tmp_path):
     centroid = tmp_path / "centroid.xyz"
     centroid.write_text(first.read_text().replace("positions{", "x_centroid{"))
     distances, volume = compute_many([spread, "volume"], centroid)
-    assert "with several beads atoms spread more" in distances.notes[0]
-    assert not [note for note in volume.notes if "of centroids" in note]
+    assert "with several beads atoms spread more" in str(distances.notes[0])
+    assert not [note for note in volume.notes if "of centroids" in str(note)]
 
 
 def test_runs_that_exchange_atoms_have_no_displacement(tmp_path):
@@ -255,7 +255,7 @@ def test_runs_that_exchange_atoms_have_no_displacement(tmp_path):
         path.write_text(
             "".join(ipi_frame(k, ["Nb", "Mo", "W"], x, (10, 10, 10)) for k, x in enumerate(frames))
         )
-        told = [note for note in compute("msd:Nb", path).notes if "0.50 of the cell" in note]
+        told = [note for note in compute("msd:Nb", path).notes if "0.50 of the cell" in str(note)]
         assert len(told) == (far == 5.0)
     motion = "<motion mode='atomswap'> <atomswap> <names> [Nb, Mo] </names> </atomswap> </motion>"
     evidence = {

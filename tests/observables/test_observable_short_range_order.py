@@ -42,7 +42,7 @@ def test_b2(repeat, options):
     alpha = made.evaluate(frames)[0]
     assert made.axes[1].values == ("Al-Al", "Al-Ni", "Ni-Ni")
     np.testing.assert_allclose(alpha, [[-1, -1, -1], [1, 1, 1], [1, 1, 1], [-1, -1, -1]])
-    assert [note.split(", ")[1] for note in made.notes[:4]] == [
+    assert [str(note).split(", ")[1] for note in made.notes[:4]] == [
         f"{n}.00 neighbours" for n in (8, 6, 12, 24)
     ]
 

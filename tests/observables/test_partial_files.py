@@ -42,7 +42,7 @@ def test_displacements_of_a_group(tmp_path, told_by):
     expected, found = 0.03 * np.array([1, 4]), series.values.mean(axis=0)
     error = expected * np.sqrt(2 / 3 / (n_atoms * n_frames / np.array([1, 4])))
     assert (np.abs(found - expected) < 3 * error).all(), (found - expected) / error
-    assert "group" in " ".join(series.notes)
+    assert "group" in " ".join(map(str, series.notes))
 
 
 def test_a_file_for_each_frame_joined_by_the_shell(tmp_path):

@@ -49,7 +49,7 @@ def write_input(script, element, tables):
 
 def search(script, element, more=""):
     write_input(script, element, f'[search]\nformula = "{element}"\n{more}')
-    find_phases(read_phases("p.toml"), MPI.COMM_SELF, lambda _: None)
+    find_phases(read_phases("p.toml"), MPI.COMM_SELF)
     return read_finished_search("p.toml")
 
 
@@ -136,7 +136,7 @@ def test_a_plain_run_ends_when_it_collapses():
     potential = make_context(ATTRACTION).potential
     run = PlainRun(potential, Path("run").absolute(), atoms, 10, 0, "volume", 1, 5000, 100, 10)
     reason = run.run("gold")
-    assert reason.kind == Kind.RUN_FAILS and "hole" in reason
+    assert reason.kind == Kind.RUN_FAILS and "hole" in str(reason)
 
 
 def test_a_melt_that_falls_into_a_hole_gives_no_block():

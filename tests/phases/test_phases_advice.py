@@ -73,7 +73,7 @@ def test_range_reaches_down_for_a_second_crystal_but_not_for_ever(tmp_path, monk
     assert ("bcc" in diagram.phases, len(lacking)) == ((True, 0) if highest_K else (False, 1))
     melt = diagram.fitted.all_runs[[x.name for x in diagram.fitted.system.phases].index("melt")]
     assert min(x.temperature_K for x in melt.anchors) > 1.1 * min(melt.states).temperature_K
-    assert 400 < low_K < 900 and all(f"begin below {low_K:g} K" in x for x in lacking)
+    assert 400 < low_K < 900 and all(f"begin below {low_K:g} K" in str(x) for x in lacking)
 
 
 @pytest.mark.parametrize(("highest_K", "kinds"), [(1250, []), (1600, ["missing_phase"])])
@@ -119,7 +119,7 @@ def test_search_begins_anew_at_another_pressure(tmp_path, monkeypatch):
 def test_phases_that_never_cross_end_the_search(tmp_path, monkeypatch):
     use(monkeypatch, {"fcc": FCC, "melt": Model(lambda T, P, x: FCC.excess(T, P, x) + 0.1)})
     diagram = diagram_of(tmp_path, TWO, "")
-    assert "give temperatures_K" in shortfalls(diagram.fitted)[0]
+    assert "give temperatures_K" in str(shortfalls(diagram.fitted)[0])
 
 
 def test_given_range_stays_and_damaged_choices_are_named(tmp_path, monkeypatch):

@@ -91,7 +91,7 @@ def test_melting_point_has_true_errors(melting, tmp_path):
 def test_advice_on_box_and_time_step_reaches_the_goal(melting, tmp_path, run_table, keys):
     more = f"[goal]\nerror_K = 2.2\n[run]\n{run_table}"
     (sentence,) = shortfalls(diagram_of(tmp_path / "first", TWO, RANGE, more).fitted)
-    assert f"give [run] {keys}," in sentence
+    assert f"give [run] {keys}," in str(sentence)
     more += "\n" + keys.replace(" and ", "\n")
     assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more).fitted)
 
@@ -238,7 +238,7 @@ def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
     assert max(diagram.fitted.all_runs[0].anchors).temperature_K < 1150
     assert abs(score(diagram.transitions[0], 1300)) < 3
     (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]").fitted)
-    assert "its thermodynamic integration fails" in sentence
+    assert "its thermodynamic integration fails" in str(sentence)
 
 
 def test_failed_integrations_are_only_logged(melting, tmp_path, monkeypatch):
@@ -398,12 +398,14 @@ def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, g
 def test_a_small_melt_that_seems_to_freeze_needs_more_atoms(melting, tmp_path, n_atoms, advice):
     melting["melt"] = replace(MELT, change=lambda *_: FREEZES)
     phases = TWO.replace("melt = {", f"melt = {{ atoms = {n_atoms},")
-    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE).fitted)[0]
+    assert advice in str(shortfalls(diagram_of(tmp_path, phases, RANGE).fitted)[0])
 
 
 def test_a_gas_is_told_to_take_a_volume(melting, tmp_path):
     melting["melt"] = replace(MELT, change=lambda *_: BOILS)
-    assert "a gas needs [state] volume_A3" in shortfalls(diagram_of(tmp_path, TWO, RANGE).fitted)[0]
+    assert "a gas needs [state] volume_A3" in str(
+        shortfalls(diagram_of(tmp_path, TWO, RANGE).fitted)[0]
+    )
 
 
 def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
@@ -411,8 +413,8 @@ def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
     diagram = diagram_of(tmp_path, THREE, RANGE, "[run]\natoms = 200")
     assert diagram.phases == ("fcc", "melt")
     (sentence,) = shortfalls(diagram.fitted)
-    assert sentence.startswith("bcc: is unstable in the whole range")
-    assert "atoms = 500" in sentence
+    assert str(sentence).startswith("bcc: is unstable in the whole range")
+    assert "atoms = 500" in str(sentence)
     assert missing_phases(diagram.fitted, {"bcc": "omit it"}) == [f"{sentence}, or omit it"]
     renamed = THREE.replace("bcc = {", "large = { atoms = 500,")
     melting["large"], before = BCC, blocks_in(tmp_path)
@@ -424,7 +426,9 @@ def test_transition_where_a_phase_has_not_held_is_not_denied(melting, tmp_path):
     melting["melt"] = replace(MELT, change=lambda T, P, x: FREEZES if T < 1480 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1700]")
     (sentence,) = shortfalls(diagram.fitted)
-    assert float(sentence.split("would cross near ")[1].split()[0]) == pytest.approx(1300, abs=30)
+    assert float(str(sentence).split("would cross near ")[1].split()[0]) == pytest.approx(
+        1300, abs=30
+    )
     assert "no transition" not in " ".join(lines(diagram.fitted))
     assert not shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1350, 1700]").fitted)
 

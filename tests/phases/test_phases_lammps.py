@@ -171,7 +171,7 @@ def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, c
     (change,) = changes_of(diagram)
     assert change in changes
     assert not diagram.phases
-    assert shortfalls(diagram.fitted)[0].startswith("x: is unstable in the whole range")
+    assert str(shortfalls(diagram.fitted)[0]).startswith("x: is unstable in the whole range")
 
 
 @pytest.mark.slow

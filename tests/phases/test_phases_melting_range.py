@@ -153,7 +153,7 @@ def test_end_at_which_a_phase_does_not_hold_is_not_ok(tmp_path, monkeypatch):
     assert found.partition_at_solidus.verdict != "ok"
     diagram = made_up(tmp_path / "none", monkeypatch, change=lambda *_: ORDERS)
     assert not diagram.melting_ranges
-    assert "fcc: has no melting range" in shortfalls(diagram.fitted)[0]
+    assert "fcc: has no melting range" in str(shortfalls(diagram.fitted)[0])
 
 
 @pytest.mark.slow

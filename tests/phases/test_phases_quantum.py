@@ -186,12 +186,14 @@ def test_phase_that_quantum_nuclei_melt_is_told(drawn, monkeypatch, tmp_path, me
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = [100, 125]{PATHS}")
     verdicts = [diagram.free_energy("fcc", kelvin).verdict for kelvin in (100, 125)]
     assert verdicts == (["ok", "doubtful"] if melts_K else ["invalid", "invalid"])
-    assert ("has no path integrals" in "".join(shortfalls(diagram.fitted))) == (not melts_K)
+    assert ("has no path integrals" in "".join(map(str, shortfalls(diagram.fitted)))) == (
+        not melts_K
+    )
 
 
 def test_state_that_needs_too_many_beads_is_told(drawn, tmp_path):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = 2{PATHS}")
-    assert "and 256 are the most" in shortfalls(diagram.fitted)[0]
+    assert "and 256 are the most" in str(shortfalls(diagram.fitted)[0])
 
 
 @pytest.mark.parametrize(

@@ -114,9 +114,8 @@ def test_vacancy_that_is_added_later_or_never_holds_is_told(monkeypatch, tmp_pat
     assert (
         "Some vacancies have not run" in status(analyse(write(tmp_path, COPPER, RANGE)).fitted)[-1]
     )
-    assert (
-        "is unstable everywhere with a vacancy"
-        in shortfalls(diagram_of(tmp_path, COPPER, RANGE).fitted)[0]
+    assert "is unstable everywhere with a vacancy" in str(
+        shortfalls(diagram_of(tmp_path, COPPER, RANGE).fitted)[0]
     )
 
 
@@ -176,7 +175,7 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
     assert held.vacancy("fcc", 1350).verdict == "ok"
     monkeypatch.setattr("quorum_md.phases.sampling.vacancy_run._WALL", 0.0)
     free = diagram_of_lammps(tmp_path / "none", script, state, COPPER, more)
-    assert "leave their sites" in shortfalls(free.fitted)[0]
+    assert "leave their sites" in str(shortfalls(free.fitted)[0])
 
 
 @pytest.mark.slow

@@ -80,7 +80,7 @@ def cluster(tmp_path, monkeypatch):
 def run_search():
     file = read_diagram("phases.toml")
     reference = read_file_moments(file).add_to(make_reference(file))
-    return by_reference.searched(file, reference, np.inf, lambda _: None)
+    return by_reference.searched(file, reference, np.inf)
 
 
 @pytest.mark.parametrize("at_once", [1, 40])

@@ -37,7 +37,7 @@ def run_file(tmp_path, monkeypatch):
 
 
 def search():
-    find_phases(read_phases("phases.toml"), MPI.COMM_SELF, lambda _: None)
+    find_phases(read_phases("phases.toml"), MPI.COMM_SELF)
     return {x.name: x for x in read_finished_search("phases.toml").relaxed}
 
 

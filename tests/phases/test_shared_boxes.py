@@ -22,8 +22,8 @@ from pathlib import Path
 from quorum_md import cli
 from quorum_md.phases.sampling.box import Box
 
-fill = Box._fill
-Box._fill = lambda box: (Path(f"size-{box.comm.size}").touch(), fill(box))
+fill = Box.fill
+Box.fill = lambda box: (Path(f"size-{box.comm.size}").touch(), fill(box))
 raise SystemExit(cli.main())
 """
 LONE_ERROR = """

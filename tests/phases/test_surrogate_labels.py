@@ -27,8 +27,8 @@ def label_only(loop):
     loop._label()
     loop._has_ended = True
 
-SurrogateLoop._step = label_only
-SurrogateLoop._begin = lambda _: None
+SurrogateLoop.step = label_only
+SurrogateLoop.begin = lambda _: None
 sys.modules["quorum_md.cli.phases"]._show = lambda _: 0
 sys.exit(main(["phases", "phases.toml"]))
 """

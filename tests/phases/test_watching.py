@@ -128,8 +128,8 @@ def test_no_more_ranks_than_are_useful(monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(launch, "find_rank_limit", lambda: cores.Limit(128, ""))
     monkeypatch.setattr(launch, "try_ranks", lambda _: "")
     path = write(tmp_path, PHASES, RANGE, '[run]\nranks = "Auto"')
-    assert 8 < _ranks.choose_ranks(path, None, print) < 32
-    assert _ranks.choose_ranks(path, 3, print) == 3
+    assert 8 < _ranks.choose_ranks(path, None) < 32
+    assert _ranks.choose_ranks(path, 3) == 3
     assert main(["phases", path, "--ranks", "all"]) == 2
     assert '--ranks: got "all", expected a whole number or "auto"' in capsys.readouterr().err
 

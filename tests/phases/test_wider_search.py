@@ -33,7 +33,7 @@ def read_input(folder, formula, more="", surrogate=False):
 
 
 def run_search(folder, formula, **options):
-    find_phases(read_input(folder, formula, **options), MPI.COMM_SELF, lambda _: None)
+    find_phases(read_input(folder, formula, **options), MPI.COMM_SELF)
     return read_finished_search(str(folder / "phases.toml"))
 
 
@@ -108,7 +108,7 @@ def test_the_search_finds_the_martensite_of_copper_and_tantalum(tmp_path):
     (tmp_path / "in.eam").write_text("pair_style eam/alloy\npair_coeff * * CuTa.eam.alloy Cu Ta\n")
     path = tmp_path / "phases.toml"
     path.write_text('[potential]\nscript = "in.eam"\n[search]\nformula = "CuTa"\n')
-    find_phases(read_phases(str(path)), MPI.COMM_SELF, lambda _: None)
+    find_phases(read_phases(str(path)), MPI.COMM_SELF)
     crystals = {x.name: x for x in read_finished_search(str(path)).relaxed}
     assert (crystals["mP4"].space_group, crystals["mP4"].height_meV) == ("P2_1/m", 0)
     assert crystals["L1_0"].height_meV == pytest.approx(38, abs=1)

@@ -26,14 +26,15 @@ class World:
 
 
 @pytest.fixture
-def found(tmp_path, monkeypatch):
+def found(tmp_path, monkeypatch, said):
     """Runs a search whose jobs are done at once and whose analysis knows the melting point."""
 
     def search(melting_K, most_K=5.0, **state):
         state = {"temperatures_K": "find", "guess_K": 100.0, "spread": 0.02} | state
         file = read(tmp_path, state=state)
         file.folder.mkdir(exist_ok=True)
-        done, said = [], []
+        done = []
+        said.clear()
 
         class Report:
             def next_temperature_K(self):
@@ -42,7 +43,7 @@ def found(tmp_path, monkeypatch):
                 return max(near - most_K, min(near + most_K, melting_K))
 
         monkeypatch.setattr("quorum_md.pinning.report.analyse", lambda _: Report())
-        one = workflow.Workflow(make_ready(file), World(), said.append)
+        one = workflow.Workflow(make_ready(file), World())
         monkeypatch.setattr(one, "run_job", lambda job: done.append(job.name) or True)
         monkeypatch.setattr(one, "_choose", lambda _, starts: [])
         assert one.run() == 0
@@ -88,9 +89,8 @@ def test_within_the_tolerance(found):
 def workflow_of(folder, world=None, **tables):
     file = read(folder, **tables)
     file.folder.mkdir(exist_ok=True)
-    said = []
-    one = workflow.Workflow(make_ready(file), world or World(), said.append)
-    return one, said
+    one = workflow.Workflow(make_ready(file), world or World())
+    return one
 
 
 def test_another_guess(found, tmp_path):
@@ -103,11 +103,9 @@ def test_another_guess(found, tmp_path):
 
 
 @pytest.mark.parametrize("bad", [{90.0}, {90.0, 100.0}])
-def test_a_temperature_that_will_not_do(bad, tmp_path, monkeypatch):
+def test_a_temperature_that_will_not_do(bad, tmp_path, monkeypatch, said):
     """It is left out with its reason, and the others go on. If all are, that is an error."""
-    one, said = workflow_of(
-        tmp_path, state={"temperatures_K": [90.0, 100.0]}, run={"seeds": [1, 2]}
-    )
+    one = workflow_of(tmp_path, state={"temperatures_K": [90.0, 100.0]}, run={"seeds": [1, 2]})
     done = []
 
     def choose(ready, bulk, factor):

@@ -25,7 +25,7 @@ def workflow_of(folder, script=None, **tables):
     file = read(folder, **{"box": {"repeats": [3, 3, 4]}} | tables)
     if script:
         (folder / "in.lj").write_text(script)
-    return Workflow(make_ready(file), OneRank(), print)
+    return Workflow(make_ready(file), OneRank())
 
 
 def left(tasks, status="done", steps=100, rows=10):

@@ -95,7 +95,7 @@ def test_a_spectrum_needs_two_frames_in_a_period_and_no_rows(tmp_path, stride, i
     result = average(run, "vibrations", trajectories=path)
     assert result.n_frames == 40
     assert (
-        any("about 9 fs" in x for x in result.reason_details if x.kind == "rare_frames")
+        any("about 9 fs" in str(x) for x in result.reason_details if x.kind == "rare_frames")
         == is_aliased
     )
     if not is_aliased:

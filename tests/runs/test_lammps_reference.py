@@ -123,7 +123,7 @@ def test_chemical_potentials_hold_at_one_temperature(moves, tmp_path):
 def test_a_fix_that_is_not_known(tmp_path):
     fix = like.NVT + "fix x all umbrella 3\nfix s all pair 10 quorum spread 0\n"
     run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS), thermostat=fix))
-    assert len(run.doubts) == 1 and run.doubts[0].startswith("fix x (umbrella) is not known")
+    assert len(run.doubts) == 1 and str(run.doubts[0]).startswith("fix x (umbrella) is not known")
     assert "unsupported" in run.reweight("PotEng").reason_kinds
 
 

@@ -195,7 +195,7 @@ def test_ring_polymers_need_friction(tmp_path, n_beads, factor, is_cold):
     path = tmp_path / "input.xml"
     text = ipi_like.INPUT.replace(BATH, bath)
     path.write_text(text.replace(SYSTEM, f"<initialize nbeads='{n_beads}'/>{SYSTEM}"))
-    assert ("inside ring polymers" in read_ipi_input(path).systems[0].doubt) == is_cold
+    assert ("inside ring polymers" in str(read_ipi_input(path).systems[0].doubt)) == is_cold
 
 
 def test_a_replay_needs_its_driving_potential(tmp_path):

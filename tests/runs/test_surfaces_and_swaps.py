@@ -82,7 +82,7 @@ def test_the_stated_overheating_is_that_of_the_moving_atoms(run, fixes, percent)
         assert each.moving_part == pytest.approx(2 / 3)
         doubts = [x for x in each.doubts if x.kind == "wrong_ensemble"]
         expected = [("invalid", True)] if percent else []
-        assert [(x.level, f" {percent} % too hot" in x) for x in doubts] == expected
+        assert [(x.level, f" {percent} % too hot" in str(x)) for x in doubts] == expected
 
 
 def test_one_pinned_atom_is_harmless_and_a_restart_hides_the_sizes(run):

@@ -254,7 +254,7 @@ class Material:
         """The material as each member of its committee describes it."""
         members = [copy.copy(self) for _ in range(self.n_members)]
         for number, member in enumerate(members):
-            member.member = number
+            member._member = number
             for name in ("rows", "changes", "melting_ends"):  # those of the mean
                 vars(member).pop(name, None)
         return members

@@ -12,6 +12,8 @@ from typing import Any
 
 from tqdm import tqdm
 
+from quorum_md.base.progress_log import listening
+
 if __name__ == "__main__":
     sys.path[0] = str(Path(__file__).resolve().parents[1])
 
@@ -27,9 +29,9 @@ def run_system(material: Material, folder: Path) -> dict[str, Any]:
     """Compute the diagram of a material in a folder, and return its scores and costs."""
     runner = SimulatedRunner(material)
     messages: list[str] = []
-    with do_without_frames():
+    with do_without_frames(), listening(messages.append):
         path = write_run_file(material, folder)
-        code = runner.run(path, report=messages.append)
+        code = runner.run(path)
         diagram = read_fitted_diagram(path)
         estimates = diagram.system.choices.estimates
         all_runs = [fit.runs for fit in diagram.fits]

@@ -29,7 +29,7 @@ def test_a_run_that_lacks_an_integration_is_not_finished(monkeypatch, tmp_path):
             assert runner.run(path) == STOPPED
         stopped = read_fitted_diagram(path)
         assert "thermodynamic integrations have not run" in status(stopped)[-1]
-        assert shortfalls(stopped)[0].startswith("not finished")
+        assert str(shortfalls(stopped)[0]).startswith("not finished")
         resumed = SimulatedRunner(runner.material)
         assert resumed.run(path) == 0 and resumed.ledger
         assert status(read_fitted_diagram(path))[-1].startswith("Nothing is left to run")

@@ -50,15 +50,14 @@ def test_one_absurd_label_is_found_and_is_no_fault_of_the_units(name):
     check_label_units(frames, "labels")
 
 
-def test_a_loop_leaves_it_out_of_its_fits_and_says_so_once(tmp_path):
+def test_a_loop_leaves_it_out_of_its_fits_and_says_so_once(tmp_path, said):
     store = Store(tmp_path)
     frames = spoil("force")
     for number, atoms in enumerate(frames):
         atoms.info[NAME] = f"frame-{number}"
     store.add(frames)
-    told = []
-    labeller = Labeller(Reference(Code(tmp_path, "dft.py:calculator")), store, tell=told.append)
+    labeller = Labeller(Reference(Code(tmp_path, "dft.py:calculator")), store)
     for _ in range(2):
         names = {x.info[NAME] for x in labeller.training_frames}
         assert len(names) == len(frames) - 1 and f"frame-{SPOILED}" not in names
-    assert len(told) == 1 and f"frame-{SPOILED}: is not fitted to" in told[0]
+    assert len(said) == 1 and f"frame-{SPOILED}: is not fitted to" in said[0]

@@ -150,10 +150,10 @@ def test_mixed_settings_are_named(frames):
         cases = zip(files, frames, (40, 50, 40), strict=True)
         found = [read(file, write(atoms, cutoff))[0] for file, atoms, cutoff in cases]
         (reason,) = mixed_settings(found, files)
-        assert reason.kind == "mixed_settings" and f"is 50 in 1.{name}, but 40 in 0." in reason
+        assert reason.kind == "mixed_settings" and f"is 50 in 1.{name}, but 40 in 0." in str(reason)
         assert not mixed_settings([*found[::2], frames[0]], files)
     (reason,) = mixed_settings([found[0], *read("OUTCAR", outcar(frames[:1]))], files[:2])
-    assert "VASP" in reason
+    assert "VASP" in str(reason)
 
 
 def test_a_fit_doubts_mixed_settings(frames, monkeypatch):

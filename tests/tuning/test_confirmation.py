@@ -34,7 +34,7 @@ def confirm(tmp_path, monkeypatch):
         monkeypatch.setattr(workflow, "run_as_child", lambda path, *_: run(str(path), Alone()))
         (model := tmp_path / "tuned.pt").write_text("made up")
         path = tmp_path / "new" / "phases.toml"
-        return old, workflow.confirmed(diagram, [response], model, path, 1, print)[0]
+        return old, workflow.confirmed(diagram, [response], model, path, 1)[0]
 
     return confirmed
 
