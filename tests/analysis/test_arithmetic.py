@@ -34,7 +34,7 @@ def energy(seed, n_atoms, formation_eV=0.0, of_defect_eV=0.0, n=1500):
 
 def plain(mean, error, members=(), noise=0.0, verdict="ok", reasons=(), **origin):
     members = np.reshape(np.array(members, dtype=float), (-1, *np.shape(mean)))
-    others = {"verdict": verdict, "reasons": list(reasons), "origin": Origin(**origin)}
+    others = {"verdict": verdict, "reason_details": list(reasons), "origin": Origin(**origin)}
     return from_members(np.array(mean, dtype=float)[()], error, members, noise, **others)
 
 

@@ -80,7 +80,7 @@ def test_rare_rows(every, verdict):
     value, error = measured.values[0]
     assert measured.verdict == verdict
     assert (abs(value - KAPPA * power) < 3 * error) == (verdict == "ok")
-    assert all("print them more often" in doubt for doubt in measured.doubts)
+    assert all("print them more often" in str(doubt) for doubt in measured.doubts)
 
 
 NOISE = np.random.default_rng(2).standard_normal((2, 3000))
@@ -102,7 +102,7 @@ OUTSIDE = Departure(500, 900, "atom 3 (Ar) has a neighbour at 1 Å")
 )
 def test_faults_of_a_run(run, verdict, reason):
     measured = conductivity(run)
-    assert measured.verdict == verdict and reason in "".join(measured.doubts[:1])
+    assert measured.verdict == verdict and reason in "".join(map(str, measured.doubts[:1]))
 
 
 @pytest.mark.parametrize(("period", "expected"), [(5, []), (15, ["short_run"])])
@@ -257,7 +257,7 @@ BONDS, ANGLES = "bond_style harmonic", "bond_style harmonic\nangle_style harmoni
 def test_computes_of_the_flux(tmp_path, old, new, commands, verdict, reason):
     log = write_log(tmp_path / "log", commands, computes=COMPUTES.replace(old, new))
     measured = conductivity(*runs_at_constant_energy([log]))
-    assert measured.verdict == verdict and reason in "".join(measured.doubts)
+    assert measured.verdict == verdict and reason in "".join(map(str, measured.doubts))
 
 
 def of_formula(path, formula, factor=1.0, **columns):
@@ -451,4 +451,4 @@ def test_five_ps_of_a_crystal_are_not_ok(tmp_path):
         hangs.run(command, cwd=tmp_path, check=True, timeout=120)
         measured.append(conductivity(*runs_at_constant_energy([tmp_path / "log.lammps"])))
     assert sum(x.verdict == "ok" for x in measured) <= 1
-    assert any("more than a third" in doubt for x in measured for doubt in x.doubts)
+    assert any("more than a third" in str(doubt) for x in measured for doubt in x.doubts)

@@ -34,9 +34,9 @@ def test_a_reason_has_a_sentence_and_keeps_its_parts(again):
 
 def test_files_keep_the_kind_whatever_the_words_are():
     value = Value(300.0, 1.0, 0.1, 0.1, "invalid", [REASON.but(fact="it melts; or not")])
-    (again,) = with_reasons(json.loads(json.dumps(with_details(value))))["reasons"]
+    (again,) = with_reasons(json.loads(json.dumps(with_details(value))))["reason_details"]
     assert vars(again) == vars(value.reason_details[0])
-    assert with_reasons(value.numbers())["reasons"][0].kind == Kind.DRIFT
+    assert with_reasons(value.numbers())["reason_details"][0].kind == Kind.DRIFT
     assert (2 * value).numbers()["reason_kinds"] == ["drift"]
     assert restored("new", "doubtful", "of_a_later_version").kind == Kind.OTHER
 
@@ -62,7 +62,7 @@ def test_files_keep_the_kind_whatever_the_words_are():
     ],
 )
 def test_sentences_of_former_releases_get_their_kinds(sentence, kind):
-    assert restored(sentence, "invalid") == sentence and restored(sentence, "ok").kind == kind
+    assert str(restored(sentence, "invalid")) == sentence and restored(sentence, "ok").kind == kind
 
 
 def test_a_spoilt_frame_does_not_make_the_dft_value_of_a_drifting_run_ok():

@@ -116,7 +116,7 @@ def test_a_reaction_that_a_shifted_compound_removes_is_named():
 
 def test_a_compound_with_a_range_is_found_where_it_melts_off_its_formula():
     parts = [(SimpleNamespace(stoichiometry=x), None) for x in (0.5, None)]
-    point = SimpleNamespace(unit="K", phases=("β", "melt"), is_stable=True, _state=(1929, 0, 0.469))
+    point = SimpleNamespace(unit="K", phases=("β", "melt"), is_stable=True, state=(1929, 0, 0.469))
     point.balance = SimpleNamespace(parts=parts)
     measured = measurements.Measurement("NiAl", measurements.MELTING, 1911, 0.5, "")
     assert list_matches(measured, [point], ["melt"]) == [point]

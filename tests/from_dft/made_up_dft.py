@@ -146,7 +146,7 @@ def install(monkeypatch, models, dft):
     monkeypatch.setattr(start, "check_programs", lambda _: None)
     monkeypatch.setattr(loop.DiagramLoop, "prepare", lambda *_, **__: None)
     monkeypatch.setattr(loop.DiagramLoop, "fit_to", fit)
-    for module in (loop, fitter):
+    for module in (cell_loop, fitter):
         monkeypatch.setattr(module, "load_potential", lambda _: Committee())
     monkeypatch.setattr(cell_loop, "atoms_by_time", lambda *_: (32, 60.0))
     monkeypatch.setattr(cell_runs.ShortRuns, "_run", draw_short_run)

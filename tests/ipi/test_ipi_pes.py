@@ -110,7 +110,7 @@ def test_a_batch_is_its_structures_in_one_call(driver, crystal):
     evaluate = pes.model.potential.evaluate
 
     class Counting:
-        has_virial, _data_range = True, None
+        has_virial, data_range = True, None
 
         def evaluate(self, batch, **wanted):
             calls.append(len(batch))
@@ -262,7 +262,7 @@ class Anything:
     species = ("Ar",)
     has_virial = True
     n_members = 1
-    _data_range = None
+    data_range = None
     check_elements = Potential.check_elements
 
     def __init__(self, energy_eV=0.0, force_eV_A=0.0):

@@ -185,10 +185,10 @@ def test_the_mixing_enthalpy_weighs_each_end_member_by_its_fraction(template, fo
     alloy_eV = 0.75 * per_atom_eV["Cu"] + 0.25 * per_atom_eV["Au"] - 0.040 + 0.002 * errors
 
     def run(members_eV):
-        others = {"verdict": "ok", "reasons": [], "origin": Origin(unit="eV")}
+        others = {"verdict": "ok", "reason_details": [], "origin": Origin(unit="eV")}
         numbers = n_atoms * members_eV.mean(), 1e-3 * n_atoms, n_atoms * members_eV, 0.0
         enthalpy, state = from_members(*numbers, **others), SimpleNamespace(temperature_K=800.0)
-        return SimpleNamespace(_enthalpy=lambda: enthalpy, conditions=state)
+        return SimpleNamespace(enthalpy=lambda: enthalpy, conditions=state)
 
     runs = [run(alloy_eV), *(run(per_atom_eV[element]) for element in goal.ends)]
     value = goal.of("mixing_enthalpy", runs)[0].value

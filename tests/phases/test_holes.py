@@ -142,7 +142,7 @@ def test_a_plain_run_ends_when_it_collapses():
 def test_a_melt_that_falls_into_a_hole_gives_no_block():
     context = make_context(WELL.replace("2.4", "2.0"), 'melt = "Au"')
     block = run_state(context, State(4000, 0, 0), 0, 500, None)
-    assert block["change"].kind == Kind.RUN_FAILS and "hole" in block["change"]
+    assert block["change"].kind == Kind.RUN_FAILS and "hole" in str(block["change"])
 
 
 def test_a_switch_that_falls_into_a_hole_gives_no_work():
@@ -151,7 +151,7 @@ def test_a_switch_that_falls_into_a_hole_gives_no_work():
     start = ideal_frame(context, state, np.random.default_rng(0))._asdict()
     start |= {"state": np.array(state), "stiffness_eV_A2": 2000.0, "spring_eV_A2": 2.0}
     block = run_anchor(context, state, 0, 1000, start)
-    assert "attract each other" in block["change"] and "works_eV" not in block
+    assert "attract each other" in str(block["change"]) and "works_eV" not in block
 
 
 def test_a_false_ground_state_is_a_candidate_and_its_advice_removes_it():

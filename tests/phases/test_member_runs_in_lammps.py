@@ -134,4 +134,4 @@ def test_a_member_that_is_another_potential_by_itself_fails(folder, monkeypatch)
     monkeypatch.setattr(member_run, "isolate_member", isolate_other)
     blocks = link_both(folder, 'script = "in.committee"')
     assert [block["change"].kind for block in blocks] == ["run_fails"] * 2
-    assert "in the committee" in blocks[0]["change"]
+    assert "in the committee" in str(blocks[0]["change"])

@@ -506,7 +506,7 @@ def test_boiling_is_reported_once_with_its_remedy(monkeypatch, tmp_path):
     lines = []
     path = write(tmp_path, PURE + MELT, "temperatures_K = [900, 1000]")
     workflow.run(path, Alone(), report=lines.append)
-    (line,) = (x for x in lines if BOILS in x)
+    (line,) = (x for x in lines if str(BOILS) in x)
     assert "pressure_GPa" in line
 
 

@@ -157,7 +157,7 @@ def verdict_on(tmp_path, phase, move):
         positions, now = move(own.atoms.positions, cell)
         scaled = (positions + generator.normal(0, 0.2, positions.shape)) @ np.linalg.inv(now)
         changes.append(watch.of_frame(scaled, now))
-    return max(changes, key=str) or watch.of_mean_density()
+    return str(max(changes, key=str) or watch.of_mean_density())
 
 
 def test_watch_sees_what_leaves_all_atoms_near_their_sites(tmp_path):

@@ -111,7 +111,7 @@ def test_the_watch_of_ice_allows_a_flip_but_no_turn_and_no_hop(tmp_path):
     assert not has_strays(flipped, 60) and not has_strays(turned, 5) and has_strays(turned, 60)
     watch = watch_of(phase, cell_A)
     assert not watch.of_frame(turned % 1, cell_A)
-    assert watch.of_frame(hopped % 1, cell_A) == "it breaks a molecule"
+    assert str(watch.of_frame(hopped % 1, cell_A)) == "it breaks a molecule"
 
 
 def test_molecules_that_only_turn_do_not_flow(tmp_path):

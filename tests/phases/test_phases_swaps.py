@@ -167,7 +167,7 @@ def test_solution_that_orders_does_not_hold(tmp_path):
             is_second = generator.random(phase.n_atoms) < 0.5
             is_second[:n_ordered] = np.arange(n_ordered) % 2
             assert watch.of_frame(sites, cell_A, is_second) == ""
-        assert watch.of_mean_density() == change
+        assert str(watch.of_mean_density()) == change
 
 
 def test_file_of_a_solution_has_one_element_and_a_formula(tmp_path):

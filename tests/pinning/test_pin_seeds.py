@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from two_phase_data import Model, bulk_job, pinned_job, write
 
+from quorum_md.base.reasons import Kind, Reason
 from quorum_md.pinning import analyse
 from quorum_md.pinning.bulk import bulk
 from quorum_md.pinning.melting import Point, Scatter, point, scatter, widened
@@ -64,7 +65,7 @@ def test_one_point_that_disagrees():
 def test_what_is_said():
     """The common scatter gets one sentence, beside those of each point."""
     points = drawn(np.random.default_rng(6), 3.0)
-    points[0].reasons = ["something else"]
+    points[0].reason_details = [Reason(Kind.OTHER, "something else")]
     found = scatter(points)
     one = widened(points[0], found)
     assert one.error_eV == pytest.approx(found.factor * points[0].error_eV)

@@ -145,7 +145,7 @@ def test_free_energies_have_the_doubt(runs):
 def test_the_input_says_if_a_bias_changes(runs, action, changes):
     Path("plumed.dat").write_text(INPUT.format(action))
     doubts = freed(runs["restraint"][0], "", "f_b").doubts
-    assert [x.split()[0] for x in doubts] == (action.split()[:1] if changes else [])
+    assert [x.fact.split()[0] for x in doubts] == (action.split()[:1] if changes else [])
 
 
 def test_a_restraint_that_moves_to_and_fro():

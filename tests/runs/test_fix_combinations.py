@@ -156,7 +156,7 @@ def test_a_sheared_cell_has_no_pressure(tmp_path):
 )
 def test_the_barostat_needs_the_temperature_of_the_atoms(tmp_path, options, is_wrong):
     run = read(tmp_path, f"{BATH}fix md all nph iso 0 0 1 ptemp {options}")
-    assert any("is 2 kT" in doubt for doubt in run.doubts) == is_wrong
+    assert any("is 2 kT" in str(doubt) for doubt in run.doubts) == is_wrong
 
 
 def test_gld_shares_its_kicks_as_langevin_does(tmp_path):

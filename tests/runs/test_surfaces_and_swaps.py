@@ -89,7 +89,7 @@ def test_one_pinned_atom_is_harmless_and_a_restart_hides_the_sizes(run):
     pinned = "group one id 1\nfix hold one setforce 0 0 0\nwrite_restart saved\n"
     assert not run(SLAB + MORSE + pinned + NVT + OUTPUT + "run 100\n").doubts
     restart = f"units metal\nread_restart saved\n{MORSE}{HOLD}{NVT}{OUTPUT}run 100\n"
-    assert "counts held atoms" in run(restart).doubts[0]
+    assert "counts held atoms" in str(run(restart).doubts[0])
     assert not run(restart.replace("all nvt", "mobile nvt")).doubts
 
 

@@ -22,7 +22,7 @@ from made_up_phases import Model, diagram_of, use
 
 
 def result(mean, unit, name="x", verdict="ok"):
-    own = {"verdict": verdict, "reasons": [], "origin": Origin(name, unit)}
+    own = {"verdict": verdict, "reason_details": [], "origin": Origin(name, unit)}
     return from_members(mean, 0.5, np.empty(0), 0.0, **own)
 
 

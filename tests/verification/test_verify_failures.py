@@ -90,7 +90,7 @@ def test_an_output_without_forces_leaves_those_of_the_others(run, outputs):
 def test_mixed_cutoffs_are_invalid(run, outputs):
     outputs[3].write_text(pw(run[2][3], cutoff_Ry=40))
     reason = verified(run, "dft")[1]["mixed_settings"]
-    assert reason.level == "invalid" and f"40 in {outputs[3]}" in reason
+    assert reason.level == "invalid" and f"40 in {outputs[3]}" in str(reason)
 
 
 def test_a_calculator_whose_output_has_not_converged(run, tmp_path, monkeypatch):
@@ -107,7 +107,9 @@ def test_a_calculator_whose_output_has_not_converged(run, tmp_path, monkeypatch)
 
 def test_no_forces_are_blamed_that_were_not_compared(run):
     verification, reasons = verified(run, argon(1.05), n=5)
-    assert "energies" in reasons["far_from_dft"] and "are off" not in reasons["far_from_dft"]
+    assert "energies" in str(reasons["far_from_dft"]) and "are off" not in str(
+        reasons["far_from_dft"]
+    )
     assert "quorum\u00a0learn" in verification.notes[-1]
 
 

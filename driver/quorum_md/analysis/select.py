@@ -134,7 +134,7 @@ def of_runs(
     files = [files for files in trajectories or [run.trajectories for run in runs] if files]
     if len(files) != len(runs):
         raise QuorumError("the run does not say where its positions are; give --trajectory")
-    candidates, reading = [], {**(reading or {}), "_together": paths_in(files)}
+    candidates, reading = [], {**(reading or {}), "together": paths_in(files)}
     for run, paths in zip(runs, files, strict=True):
         trajectory = open_files(run, paths, reading)[0]
         stored = np.concatenate([frames.steps for frames in trajectory.chunks()])

@@ -542,7 +542,7 @@ def along_trajectories(
     if not all(files):
         name = "".join(names[:1])
         raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
-    reading = {**(reading or {}), "_together": paths_in(files)}
+    reading = {**(reading or {}), "together": paths_in(files)}
     beads = [_open_all(paths, reading) for paths in files]
     return TrajectoryObservables(runs, names, beads, timestep_fs, like)
 

@@ -5,6 +5,7 @@ people type them, and `__post_init__` of a dataclass checks how they fit togethe
 """
 
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache, partial
 from typing import Annotated, Any, NamedTuple, get_type_hints
@@ -25,9 +26,29 @@ class Mistake(NamedTuple):
     tables: tuple[str, ...]  # the path to the table that has it: (), ("run",) or ("phases", "fcc")
     problem: Problem  # its subject is the key, if it concerns one
 
+    @property
+    def location(self) -> tuple[str, ...]:
+        """The path to its key."""
+        return *self.tables, self.problem.subject
+
 
 def validate(kind: type, content: Mapping[str, Any]) -> tuple[Any, list[Mistake]]:
-    """Build a dataclass from a table. Returns it and no mistakes, or None and all mistakes."""
+    """Build a dataclass from a table. Returns it and no mistakes, or None and all mistakes.
+
+    `__post_init__` sees only a table whose keys are right, and stops at its first complaint. So the
+    wrong keys are removed, and the rest is tried again.
+    """
+    built, mistakes = _try_building(kind, content)
+    rest = deepcopy(content) if mistakes else {}
+    new = [x for x in mistakes if _remove_key(rest, x.location)]
+    while new:
+        # a complaint about a key that is not there may follow from the removals
+        new = [x for x in _try_building(kind, rest)[1] if _remove_key(rest, x.location)]
+        mistakes += new
+    return built, sorted(mistakes, key=lambda x: _locate(content, x.tables or x.location))
+
+
+def _try_building(kind: type, content: Mapping[str, Any]) -> tuple[Any, list[Mistake]]:
     try:
         return _make_adapter(kind).validate_python(content), []
     except pydantic.ValidationError as error:
@@ -37,6 +58,16 @@ def validate(kind: type, content: Mapping[str, Any]) -> tuple[Any, list[Mistake]
     entries = [x for x in entries if x["type"] != "missing" or x["loc"][:-1] not in misspelt]
     entries.sort(key=lambda x: _locate(content, x["loc"]))
     return None, [_describe(kind, entry) for entry in entries]
+
+
+def _remove_key(table: Any, location: tuple[str, ...]) -> bool:
+    """Remove the key at a location in nested tables, and return whether it was there."""
+    if not isinstance(table, dict) or (written := meant(location[0], table)) is None:
+        return False
+    if location[1:]:
+        return _remove_key(table[written], location[1:])
+    del table[written]
+    return True
 
 
 @cache

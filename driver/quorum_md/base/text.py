@@ -48,7 +48,7 @@ codecs.register_error(PLAIN, _as_plain)
 
 def is_text(head: bytes) -> bool:
     """Return whether the first bytes of a file are text, and not binary data."""
-    return "\0" not in decode_head(head)
+    return not re.search("[\0-\6]", decode_head(head))
 
 
 def decode_head(head: bytes) -> str:

@@ -81,7 +81,7 @@ def unsaid(args: argparse.Namespace) -> dict[str, Any]:
     """The options of `options.add_unsaid`, as `read_frames` takes them."""
     stated = {"elements": args.elements, "units": args.units, "cell": stated_cell(args.cell)}
     if "add" in args:  # a fit, where an option may be for some of the files
-        stated["_together"] = [*args.data, *args.add, *filter(None, [args.held_out])]
+        stated["together"] = [*args.data, *args.add, *filter(None, [args.held_out])]
     return stated
 
 

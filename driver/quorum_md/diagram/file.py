@@ -126,8 +126,9 @@ def read_diagram_file(path: PathLike) -> tuple[DiagramData, Remarks]:
 
 
 def list_fields(record: Any) -> list[str]:
-    """Return the names of the fields of a dataclass or a named tuple."""
-    return [x.name for x in fields(record)] if is_dataclass(record) else [*record._fields]
+    """Return the names under which the fields of a dataclass or a named tuple are stored."""
+    names = [x.name for x in fields(record)] if is_dataclass(record) else record._fields
+    return ["reasons" if name == "reason_details" else name for name in names]
 
 
 def _encode(value: Any) -> Any:
@@ -135,7 +136,7 @@ def _encode(value: Any) -> Any:
     if type(value) in _TYPE_NAMES:
         content = {name: getattr(value, name) for name in list_fields(value)}
         if isinstance(value, PlainResult):
-            content["reasons"] = content.pop("reason_details")
+            content["reasons"] = value.reason_details
         return {"type": _TYPE_NAMES[type(value)], **{k: _encode(x) for k, x in content.items()}}
     if isinstance(value, Reason):
         parts = [value.kind, value.fact, value.advice, value.level]

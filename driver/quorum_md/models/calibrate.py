@@ -123,7 +123,7 @@ def calibrate(
         raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
     data = [data] if isinstance(data, str | os.PathLike) else data or []
     stated: dict[str, Any] = {"elements": elements, "units": units, "cell": cell}
-    stated["_together"] = [heldout, *data]
+    stated["together"] = [heldout, *data]
     frames, training = read_frames(heldout, **stated), list[Atoms]()
     take_results(frames, str(heldout), energy_key, forces_key="")
     if not data:

@@ -249,7 +249,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     if masses := run.masses and run.masses():
         group.attrs["masses"] = masses.as_json()
     group.attrs["driven_by"] = run.reference_name
-    group.attrs["notes"] = list(run.notes)
+    group.attrs["notes"] = [*map(str, run.notes)]
     group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
     group.attrs["potentials"] = list(run.potentials)
     group.attrs.update(encode_biases(run.biases))
