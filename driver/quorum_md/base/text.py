@@ -53,7 +53,7 @@ def is_text(head: bytes) -> bool:
 
 def decode_head(head: bytes) -> str:
     """Return the first bytes of a file as text."""
-    return head.decode(json.detect_encoding(head), "replace")
+    return head.decode(json.detect_encoding(head), LATIN1)
 
 
 class _Unpacked(io.RawIOBase):
