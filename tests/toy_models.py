@@ -16,7 +16,7 @@ from metatomic.torch import (
     System,
 )
 
-from quorum_md.models.probe import remember
+from quorum_md.models.known_files import remember
 
 # members of the Lennard-Jones committee of conftest.py
 LJ_SCALES = [0.8, 0.9, 1.0, 1.1, 1.2]

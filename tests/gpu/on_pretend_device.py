@@ -31,7 +31,7 @@ OTHERS = [ROOT / name for name in (*STORED, "examples/19-ferroelectric/batio3.pt
 @pytest.fixture(autouse=True)
 def _pretend(monkeypatch, tmp_path):
     monkeypatch.setattr(metatomic, "_device", lambda name, *_: torch.device(name))
-    monkeypatch.setattr(probe, "_cache_file", lambda digest: tmp_path / digest)  # probe it there
+    monkeypatch.setattr(probe, "locate_facts", lambda digest: tmp_path / digest)  # probe it there
     monkeypatch.chdir(tmp_path)
 
 

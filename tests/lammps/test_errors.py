@@ -19,7 +19,7 @@ from quorum_md.base.files import sha256_of
 from quorum_md.base.native import cache_folder, source_folder
 from quorum_md.lammps import plugin as lammps_plugin
 from quorum_md.models import load_potential
-from quorum_md.models.probe import is_known
+from quorum_md.models.known_files import is_known
 from toy_models import LocalAlloy, export
 
 SCRIPT = """

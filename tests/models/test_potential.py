@@ -22,9 +22,10 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
 from quorum_md.models.checks.derivatives import finite_difference_forces, finite_difference_virial
+from quorum_md.models.known_files import is_known
 from quorum_md.models.metatomic import MetatomicPotential, load_file
 from quorum_md.models.potential import DATA, Prediction
-from quorum_md.models.probe import check_gradient, is_known
+from quorum_md.models.probe import check_gradient
 from toy_models import (
     LJ_SCALES,
     EinsteinCrystal,

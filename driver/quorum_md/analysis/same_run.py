@@ -4,7 +4,6 @@ Volumes are compared at the common steps, and energies if the frames have them. 
 constant and the frames have no energies, the driving potential evaluates a few frames.
 """
 
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -133,14 +132,20 @@ def _energies_by_model(trajectory: Watched, run: Run) -> tuple[Integers, Array] 
 
 
 def model_of(run: Run) -> Path | None:
-    """File of the driving potential, if it is unchanged. Opening a model runs its code, so it must
-    be the user's own or come with this package."""
-    from ..models.potential import DATA
+    """Return the file of the driving potential, if it is unchanged and may be opened.
+
+    Opening a model runs its code, and the run may be a download. So the file must come with this
+    package, or have a content that this user has opened before. Python files never count, as they
+    may import their neighbours.
+    """
+    from ..models.files import DATA
+    from ..models.known_files import is_known
 
     for digest, name in run.table.models.items() if len(run.table.models) == 1 else ():
         for path in (DATA / f"{Path(name).stem}.pt", Path(name)):
-            own = path.is_file() and (path.parent == DATA or path.stat().st_uid == os.geteuid())
-            if own and sha256_of(path) == digest:
+            if not path.is_file() or path.suffix == ".py" or sha256_of(path) != digest:
+                continue
+            if path.parent == DATA or is_known(path):
                 return path
     return None
 

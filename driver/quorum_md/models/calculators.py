@@ -29,6 +29,7 @@ from . import member_files
 from .alarm import alarm_of
 from .data_range import common as common_range
 from .frozen import Frozen, JoinedFrozen, near_rows
+from .known_files import remember, say_first_use
 from .member_files import CalculatorResults, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
 from .processor_time import add_delegated
@@ -145,8 +146,6 @@ def mace_calculator(
     except ImportError as error:
         raise QuorumError(f"{path}: needs the package mace-torch ({error}); install it") from error
     check_gpu(device)
-    from .probe import remember, say_first_use
-
     say_first_use(path)
     remember(path)
     more = {} if head is None else {"head": head}

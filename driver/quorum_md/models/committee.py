@@ -43,6 +43,7 @@ from .calculators import AsePotential, JoinedPotential, mace_calculator
 from .data_range import RANGE_KEY, as_metadata
 from .density import energy_map, needs_remainders, remainder_output
 from .files import refuse_foreign
+from .known_files import remember
 from .mace_export import export_mace
 from .metatomic import (
     ALPHA_ERROR_KEY,
@@ -56,7 +57,7 @@ from .metatomic import (
     with_dtype,
 )
 from .potential import Potential, WeightedBaseline, offsets_table
-from .probe import BASELINE_OUTPUT, remember
+from .probe import BASELINE_OUTPUT
 from .systems import dense_rows
 
 

@@ -45,8 +45,9 @@ from ..neighbours import Neighbours
 from ..structures.molecules import whole_molecules
 from .built_in import REMAINDERS, built_in_cutoff_A, charges_of
 from .data_range import of_file
+from .known_files import say, say_first_use
 from .potential import DATA, WeightedBaseline, check_gpu, find_model
-from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
+from .probe import BASELINE_OUTPUT, check_gradient, probe
 from .systems import DTYPES, SystemBatch, SystemPotential, call_model
 
 # keys in mta.ModelMetadata.extra that belong to this package

@@ -11,14 +11,10 @@ The results are kept in ``$XDG_CACHE_HOME/quorum-md`` (default ~/.cache), by the
 from __future__ import annotations
 
 import math
-import os
-import sys
 import warnings
 from contextlib import suppress
 from dataclasses import asdict, dataclass
-from functools import cache
 from itertools import chain, combinations_with_replacement
-from pathlib import Path
 
 import numpy as np
 import torch
@@ -26,19 +22,16 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock
 from metatomic.torch import System
 
-from ..base.files import from_json, sha256_of, write_json
-from ..base.native import cache_folder, is_first_rank, make_folder
+from ..base.files import from_json, write_json
+from ..base.native import make_folder
 from ..errors import QuorumError
 from .checks.derivatives import slopes
+from .known_files import locate_facts
 from .systems import SystemPotential, dense_rows
 
 BASELINE_OUTPUT = "energy/baseline"  # output with the energy of a baseline
 
 FORMAT = 3  # raise when the meaning of a fact changes
-
-# Without a writable cache, this variable tells the programs of a run which models are known.
-_KNOWN = "QUORUM_KNOWN_MODELS"
-_KNOWN_LETTERS = 10_000
 
 
 @dataclass(frozen=True)
@@ -56,58 +49,16 @@ def probe(model: SystemPotential) -> ModelFacts:
     """Facts of a model, from the cache or from a new measurement."""
     # measure again without a cache, with one of another version, and if other users could change it
     with suppress(OSError, ValueError, TypeError):
-        stored = from_json(_cache_file(model.digest).read_text(encoding="utf-8"))
+        stored = from_json(locate_facts(model.digest).read_text(encoding="utf-8"))
         if stored.pop("format", None) == FORMAT:
             return ModelFacts(**stored)
     facts = _measure(model)
     if facts.per_atom:  # the failure may be temporary: measure again next time
         with suppress(OSError, QuorumError):  # with a read-only home, the next start measures again
-            cached = _cache_file(model.digest)
+            cached = locate_facts(model.digest)
             make_folder(cached.parent)
             write_json(cached, {"format": FORMAT, **asdict(facts)})
     return facts
-
-
-def is_known(path: Path) -> bool:
-    """True if this user has made a model file, or used it before."""
-    with suppress(OSError, QuorumError):
-        digest = sha256_of(path)
-        return digest in os.environ.get(_KNOWN, "") or _cache_file(digest).exists()
-    return False
-
-
-def say_first_use(path: Path) -> None:
-    """Warn at the first use of a model file that it is a program."""
-    if not is_known(path):
-        say(
-            # pair_setup.cpp has the same words
-            f"{path} is a program: it can run any code with your permissions; open files of "
-            "people you trust (this is said at the first use of a file)"
-        )
-        remember(path)
-
-
-@cache
-def say(text: str) -> None:
-    """Write a line to stderr, only once in a job."""
-    if is_first_rank():
-        sys.stderr.write(text + "\n")
-
-
-def remember(path: Path) -> None:
-    """Remember that this user has made a model file or was warned of it, see `is_known`."""
-    with suppress(OSError, QuorumError):
-        digest = sha256_of(path)
-        try:
-            cached = _cache_file(digest)
-            make_folder(cached.parent)
-            cached.touch()
-        except (OSError, QuorumError):
-            os.environ[_KNOWN] = f"{digest} {os.environ.get(_KNOWN, '')}"[:_KNOWN_LETTERS]
-
-
-def _cache_file(digest: str) -> Path:
-    return cache_folder() / f"model-{digest[:40]}.json"
 
 
 def rod(species: tuple[str, ...], length_A: float, seed: int = 0) -> Atoms:
