@@ -3,7 +3,7 @@
 import hashlib
 import io
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from itertools import islice
 from pathlib import Path
@@ -14,17 +14,21 @@ import numpy as np
 from ase import Atoms
 
 from ..base import files
+from ..base.alarm_terms import OUTSIDE_KEY
 from ..base.checks import at_least, expect
 from ..base.tables import PathLike
 from ..errors import QuorumError, progress
 from ..models import Potential, load_potential
+from ..models.alarm import FrameWatch, alarm_of
 from ..models.load import load_quietly, output_named, output_of
+from ..models.prediction import Prediction
 from ..observables import load_function
-from ..runs.extxyz import ASSUMED, DRIVING, POTENTIALS, SCORED
+from ..runs.extxyz import ASSUMED, DRIVING, MEMBERS, POTENTIALS, SCORED
+from ..runs.frame_evidence import EVIDENCE_COLUMNS, EVIDENCE_KEYS
 from ..runs.ipi.settings import masses_beside
 from ..structures.beside import facts_beside
 from ..structures.formats import STATE
-from ..structures.read import iter_frames, read_as_written
+from ..structures.read import iter_as_written, iter_frames
 from ..structures.scan import frame_format, scan
 from ..units import LAMMPS_UNITS
 
@@ -60,7 +64,9 @@ def score(
 ) -> Scored:
     """Write frames with the energies of all members, as extended XYZ that `averages_of` reads.
 
-    A call that was interrupted goes on where it stopped.
+    The frames keep their momenta and set points, and are marked where they are outside the data of
+    the built-in potential. A call that was interrupted goes on where it stopped, if the output has
+    the same frames and results.
 
     Args:
         trajectory: structures in any format.
@@ -95,38 +101,19 @@ def score(
         functions[key + _ENDINGS[getattr(function, "committee", None)]] = function
     if len(functions) < len(properties):
         raise QuorumError("--property: got the same name twice; write one to another --output")
-    names = potential.member_names
     settings = [source.resolve(), potential.digest, driven_by, stride, *properties]
     mark = hashlib.sha256(" ".join(map(str, settings)).encode()).hexdigest()[:12]
+    scorer = _Scorer(source, potential, driving, functions, mark)
 
     n_frames, n_bytes = _count_scored(out, f" scored={mark}")
+    frames = islice(read_steps_and_energies(source, reading or {}), 0, None, stride)
     if n_frames:
-        _check_same_start(out, next(read_steps_and_energies(source, reading or {})))
-    frames = islice(read_steps_and_energies(source, reading or {}), n_frames * stride, None, stride)
+        _check_stored(out, n_frames, frames, scorer)
     bar = progress(None, str(source), "frames", done=n_frames)
     with closing(files.GrowingFile(out, n_bytes)) as file, bar:
         while batch := _next(frames, batch_size):
-            predictions = potential.evaluate(batch, forces=False)
-            energies, text = _driving_eV(driving, batch, predictions), io.StringIO()
-            for atoms, prediction, energy in zip(batch, predictions, energies, strict=True):
-                info: dict[str, Any] = {"step": int(atoms.info["step"])}
-                info |= {key: x for key, x in atoms.info.items() if key.lower() in STATE}
-                if energy is not None:
-                    info[SCORED] = float(energy)
-                    if driving is None and _OF_ENGINE not in atoms.info:
-                        info.update([ASSUMED])
-                elif driving == DRIVING:
-                    raise QuorumError(
-                        f"{source}: has no energy at step {info['step']}; give --driven-by mean, a "
-                        "member or a model"
-                    )
-                info |= {"energy_ensemble": prediction.member_energies_eV, "scored": mark}
-                info |= {POTENTIALS: " | ".join(names)} if names else {}
-                info |= {key: np.asarray(f(atoms), dtype=float) for key, f in functions.items()}
-                scored = Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=atoms.pbc)
-                scored.info = info
-                for name in {"masses", "initial_charges"} & {*atoms.arrays}:
-                    scored.set_array(name, atoms.arrays[name])
+            text = io.StringIO()
+            for scored in scorer.evaluate(batch):
                 ase.io.write(text, scored, format="extxyz")
             file.append(text.getvalue())
             n_frames += len(batch)
@@ -136,13 +123,114 @@ def score(
     return Scored(out, n_frames, n_members, _driving_in(out))
 
 
-def _check_same_start(out: Path, first: Atoms) -> None:
-    """Refuse to continue a file whose frames were read with other elements, units or cell."""
-    (stored,) = read_as_written(out, "0")
-    same = all(np.array_equal(getattr(stored, x), getattr(first, x)) for x in ("numbers", "pbc"))
-    old_A, new_A = (np.vstack([atoms.cell, atoms.positions]) for atoms in (stored, first))
-    if not (same and np.allclose(old_A, new_A, atol=1e-6)):
-        raise QuorumError(f"{out} holds other frames, models or options; give another -o")
+class _Scorer:
+    """Makes the frames of the output from those of the trajectory, which are given in order."""
+
+    def __init__(
+        self,
+        source: Path,
+        potential: Potential,
+        driving: Any,
+        functions: Mapping[str, Callable[[Atoms], Any]],
+        mark: str,
+    ) -> None:
+        self.source = source
+        self.driving = driving  # as `_driving_eV` takes it
+        self.functions = functions  # by their keys in the output
+        self._potential = potential
+        self._mark = mark
+        alarm = alarm_of(potential.name, potential.data_range, "warn")
+        self._watch = alarm and FrameWatch(alarm)
+
+    def evaluate(self, batch: list[Atoms]) -> Iterator[Atoms]:
+        """Yield copies of frames with the energies of the members, and what a verdict needs."""
+        predictions = self._potential.evaluate(batch, forces=False)
+        energies_eV = _driving_eV(self.driving, batch, predictions)
+        for atoms, prediction, energy_eV in zip(batch, predictions, energies_eV, strict=True):
+            scored = Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=atoms.pbc)
+            scored.info = self._describe(atoms, prediction, energy_eV)
+            for name in _find_kept_columns(atoms):
+                scored.set_array(name, atoms.arrays[name])
+            yield scored
+
+    def _describe(
+        self, atoms: Atoms, prediction: Prediction, driving_eV: float | None
+    ) -> dict[str, Any]:
+        """Return the keys and values of a frame of the output."""
+        step = int(atoms.info["step"])
+        info: dict[str, Any] = {"step": step}
+        info |= {key: x for key, x in atoms.info.items() if key.lower() in STATE | EVIDENCE_KEYS}
+        if driving_eV is not None:
+            info[SCORED] = float(driving_eV)
+            if self.driving is None and _OF_ENGINE not in atoms.info:
+                info.update([ASSUMED])
+        elif self.driving == DRIVING:
+            raise QuorumError(
+                f"{self.source}: has no energy at step {step}; give --driven-by mean, a member or "
+                "a model"
+            )
+        info |= {MEMBERS: prediction.member_energies_eV, "scored": self._mark}
+        if names := self._potential.member_names:
+            info[POTENTIALS] = " | ".join(names)
+        if self._watch and (
+            finding := self._watch.follow(atoms, step, prediction.atom_member_energies_eV)
+        ):
+            info[OUTSIDE_KEY] = finding
+        return info | {key: np.asarray(f(atoms), dtype=float) for key, f in self.functions.items()}
+
+
+def _find_kept_columns(atoms: Atoms) -> list[str]:
+    """Return the names of the arrays of a frame that the output keeps."""
+    names = EVIDENCE_COLUMNS | {"initial_charges"}
+    if "Timestep" in atoms.info:  # the copy would not show that LAMMPS has set the unit of vel
+        names -= {"vel"}
+    return sorted(names & {*atoms.arrays})
+
+
+def _check_stored(out: Path, n_frames: int, frames: Iterator[Atoms], scorer: _Scorer) -> None:
+    """Refuse to continue an output unless it has the first `n_frames` of `frames`, which are taken.
+
+    The last one is scored again, since a model or a function may have changed under its name.
+    """
+    advice = "delete it, or give another -o"
+    for stored in islice(iter_as_written(out), n_frames):
+        atoms = next(frames, None)
+        if atoms is None or not _is_same_frame(stored, atoms, scorer.driving):
+            raise QuorumError(
+                f"{out} holds other frames than {scorer.source}, from step {stored.info['step']} "
+                f"on; {advice}"
+            )
+        last = atoms
+    (again,) = scorer.evaluate([last])
+    # ASE's reader takes a key such as "dipole" for a result
+    known = stored.info | (stored.calc.results if stored.calc else {})
+    for key in (MEMBERS, SCORED, *scorer.functions):
+        if not _are_close(known.get(key), again.info.get(key)):
+            raise QuorumError(
+                f"{out} holds another {key} than the models and functions give now; {advice}"
+            )
+
+
+def _is_same_frame(stored: Atoms, atoms: Atoms, driving: Any) -> bool:
+    """Return whether a frame of the output was made from a frame of the trajectory."""
+    if driving in (None, DRIVING) and not _are_close(stored.info.get(SCORED), _own_eV(atoms)):
+        return False
+    return (
+        stored.info["step"] == atoms.info["step"]
+        and np.array_equal(stored.numbers, atoms.numbers)
+        and np.array_equal(stored.pbc, atoms.pbc)
+        and np.allclose(stored.cell, atoms.cell, atol=1e-6)
+        and np.allclose(stored.positions, atoms.positions, atol=1e-6)
+    )
+
+
+def _are_close(stored: Any, again: Any) -> bool:
+    """Return whether two results agree within the rounding of single precision, or both lack."""
+    if stored is None or again is None:
+        return stored is again
+    old, new = np.ravel(stored), np.ravel(again)
+    allowed = 1e-4 + 1e-5 * np.nan_to_num(np.abs(new)).max(initial=0.0)
+    return old.shape == new.shape and np.allclose(old, new, 0, allowed, equal_nan=True)
 
 
 def _driving_in(out: Path) -> str:
@@ -221,11 +309,16 @@ def _next(frames: Iterator[Atoms], size: int | None) -> list[Atoms]:
     return [first, *islice(frames, size - 1)]
 
 
+def _own_eV(atoms: Atoms) -> Any:
+    """Return the energy that a frame of the trajectory has, or None."""
+    known = atoms.info | (atoms.calc.results if atoms.calc else {})
+    return known.get(_OF_ENGINE, known.get(DRIVING))
+
+
 def _driving_eV(driving: Any, batch: list[Atoms], predictions: list[Any]) -> list[Any]:
     """Energies that drove the frames: those in them, of the mean or a member, or of a potential."""
     if driving is None or driving == DRIVING:
-        known = [atoms.info | (atoms.calc.results if atoms.calc else {}) for atoms in batch]
-        return [info.get(_OF_ENGINE, info.get(DRIVING)) for info in known]
+        return [_own_eV(atoms) for atoms in batch]
     if driving == "mean":
         return [prediction.energy_eV for prediction in predictions]
     if isinstance(driving, int):

@@ -3,6 +3,8 @@
 from .reasons import Kind, Reason
 
 EVERY, LOOKS = 100, 10  # steps between two looks; looks over which shares of atoms are averaged
+# key of the finding in frames of extended XYZ, and in the extras of i-PI
+OUTSIDE_KEY = "outside_data"
 EXTRAPOLATED = "extrapolated beyond the training data"
 ADVICE = "fit the model to such structures too, or run nearer to its data"
 

@@ -12,12 +12,12 @@ from typing import Any, NoReturn
 from ipi.utils.depend import dstrip
 from ipi.utils.softexit import softexit
 
-from ..base.alarm_terms import EVERY, left_at
+from ..base.alarm_terms import EVERY, OUTSIDE_KEY, left_at
 from ..errors import QuorumError, warn
 from ..models.alarm import History
 from ..runs.departures import line_of
 from . import patches
-from .model import OUTSIDE_KEY, STOP, IpiModel
+from .model import STOP, IpiModel
 
 
 class Lookout:

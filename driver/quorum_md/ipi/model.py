@@ -17,6 +17,7 @@ import numpy as np
 from ase import Atoms
 from ase.data import covalent_radii, vdw_radii
 
+from ..base.alarm_terms import OUTSIDE_KEY
 from ..base.checks import one_of
 from ..base.values import FilePath
 from ..errors import QuorumError, warn
@@ -39,7 +40,7 @@ Reply = tuple[float, np.ndarray, np.ndarray, str]
 
 # Field of a client's extras: "" or the finding of its alarm. If the run is to stop, _STOP and words
 # on the frame follow. i-PI needs the same fields for all beads.
-OUTSIDE_KEY, STOP = "outside_data", "; stop: "
+STOP = "; stop: "
 # structures between two looks of a client: a prime, so that all beads and systems have their turn
 LOOK_EVERY = EVERY + 1
 _N_PLACES = 256  # structures of other beads and systems that may come between a step and its swaps

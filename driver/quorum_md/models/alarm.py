@@ -33,6 +33,7 @@ from .data_range import CONDENSED_NEIGHBOURS, DataRange, surroundings
 
 ACTIONS = ("warn", "stop", "ignore")  # values of the keyword `outside`
 SHARE = 0.01
+_FRAMES_BETWEEN_LOOKS = 10
 # factors by which limits are passed: of the spread, the least and the most density, the distance
 OUTSIDE, FAR = np.array([1.2, 1.2, 1.2, 1.1]), np.array([5.0, 4.0, 2.0, 1.4])
 _WORDS = (
@@ -194,10 +195,14 @@ class DynamicsWatch:
 
     It takes them for steps of dynamics if positions and momenta change. So relaxations, swaps and
     single structures raise no alarm.
+
+    Attributes:
+        finding: that of the last look, if the run is outside the data; else ""
     """
 
     def __init__(self, alarm: Alarm) -> None:
         self._alarm, self._history = alarm, History()
+        self.finding = ""
         self.step, self._positions, self.momenta = -1, b"", b""  # bytes are quickest to compare
 
     def __call__(self, atoms: Atoms, atom_member_energies_eV: Array | None) -> None:
@@ -205,6 +210,7 @@ class DynamicsWatch:
         momenta, positions = atoms.arrays.get("momenta"), atoms.arrays["positions"].tobytes()
         if momenta is None:
             self.step, self._positions = -1, b""
+            self.finding = ""
         if momenta is None or positions == self._positions:
             return
         old_positions, old_momenta = self._positions, self.momenta
@@ -216,5 +222,31 @@ class DynamicsWatch:
         places.add(atoms.positions)
         if places.are_new():
             look = self._alarm.look(atoms, atom_member_energies_eV)
-            if self._history.is_outside(look):
+            self.finding = look.finding if self._history.is_outside(look) else ""
+            if self.finding:
                 self._alarm.sound(atoms, look, self.step)
+
+
+class FrameWatch:
+    """Alarm for the stored frames of a run, which are given in order.
+
+    It looks every `EVERY` steps. Steps may only count the frames, so it looks at every tenth frame
+    at least. Looks at all frames would take one fluctuation for a lasting departure.
+    """
+
+    def __init__(self, alarm: Alarm) -> None:
+        self._alarm = alarm
+        self._history = History()
+        self._finding = ""
+        self._step_of_look = 0
+        self._n_frames_to_look = 0
+
+    def follow(self, atoms: Atoms, step: int, atom_member_energies_eV: Array | None) -> str:
+        """Take the next frame, and return the finding if the run is outside the data; else ""."""
+        if not self._n_frames_to_look or abs(step - self._step_of_look) >= EVERY:
+            look = self._alarm.look(atoms, atom_member_energies_eV)
+            self._finding = look.finding if self._history.is_outside(look) else ""
+            self._step_of_look = step
+            self._n_frames_to_look = _FRAMES_BETWEEN_LOOKS
+        self._n_frames_to_look -= 1
+        return self._finding

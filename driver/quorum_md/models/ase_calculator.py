@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from ase import Atoms
 from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
 
+from ..base.alarm_terms import OUTSIDE_KEY
 from ..base.arrays import VOIGT
 from .alarm import DynamicsWatch, alarm_of
 from .data_range import DataRange
@@ -39,7 +40,8 @@ class QuorumCalculator(Calculator):
 
     The keyword *outside* says what happens when dynamics leaves the data of the built-in potential:
     "warn" once (the default); "stop", which writes the frame to ``outside-STEP.extxyz`` and raises
-    QuorumError; or "ignore".
+    QuorumError; or "ignore". While the run is outside, ``atoms.info["outside_data"]`` says how, so
+    that the verdict of its frames knows.
     """
 
     implemented_properties = [
@@ -113,5 +115,8 @@ class QuorumCalculator(Calculator):
         if result.virial_eV is not None:
             virial_eV = 0.5 * (result.virial_eV + result.virial_eV.T)
             self.results["stress"] = -virial_eV.ravel()[VOIGT] / structure.get_volume()
+        structure.info.pop(OUTSIDE_KEY, None)
         if self._watch:
             self._watch(structure, result.atom_member_energies_eV)
+            if self._watch.finding:
+                structure.info[OUTSIDE_KEY] = self._watch.finding

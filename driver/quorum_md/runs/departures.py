@@ -2,7 +2,7 @@
 
 ``pair_style quorum`` writes a line into the log when a run is outside, and one when it is back.
 Every `run` command says so anew. The driver of i-PI writes a comment into the properties file at
-every look that finds the run outside.
+every look that finds the run outside. The ASE calculator and `quorum score` mark the frames.
 
 `outside_data` is the rule by which every command judges such stretches.
 """
@@ -25,7 +25,8 @@ from ..migrations.pickles import Restorable
 
 # The words of these lines are a file format: released versions write and read them.
 MARK = " the data of the model "  # in all of them
-_OUTSIDE = re.compile(rf"[#\s]*quorum: the run is outside{MARK}at step (\d+): (atom \d+ \(\w+\).*)")
+_FINDING = r"atom \d+ \(\w+\).*"
+_OUTSIDE = re.compile(rf"[#\s]*quorum: the run is outside{MARK}at step (\d+): ({_FINDING})")
 _INSIDE = re.compile(rf"\s*quorum: the run is inside{MARK}since step (\d+)\s*$")
 _OPEN = 2**62  # the end of a stretch, as long as no line has told it
 _BRIEF = 0.25  # largest fraction of the steps of a run that counts as a brief departure
@@ -135,6 +136,20 @@ def of_looks(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...
             found[-1] = replace(found[-1], end_step=step + n_steps)
         else:
             found.append(Departure(step, step + n_steps, match[2].strip()))
+    return tuple(found)
+
+
+def of_frames(steps: Integers, findings: Sequence[str]) -> tuple[Departure, ...]:
+    """Return the stretches of frames at `steps` (n,); a frame inside the data has no finding."""
+    found: list[Departure] = []
+    was_outside = False
+    for step, finding in zip(steps.tolist(), findings, strict=True):
+        is_outside = bool(re.match(_FINDING, finding))
+        if is_outside and was_outside:
+            found[-1] = replace(found[-1], end_step=step + 1)
+        elif is_outside:
+            found.append(Departure(step, step + 1, finding))
+        was_outside = is_outside
     return tuple(found)
 
 

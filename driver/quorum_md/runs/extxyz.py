@@ -3,157 +3,29 @@
 import re
 from array import array
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 
 from ..averages.ensemble import reference_energies
 from ..base import tables
 from ..base.arrays import Array
-from ..base.elements import mass_Da, spelled
-from ..base.reasons import Detail, Kind, Reason
-from ..base.tables import Column, NumberRows, PathLike, Table, fluctuates
+from ..base.reasons import Kind, Reason
+from ..base.tables import Column, NumberRows, PathLike, Table
 from ..errors import QuorumError
 from ..structures.beside import facts_beside
 from ..structures.formats import value_of
-from ..structures.scan import RawFrame, scan
-from ..structures.trajectory import CHUNK_BYTES, FrameReader, Trajectory
-from ..units import LAMMPS_UNITS, thermal_energy_eV
+from ..structures.scan import scan
+from ..structures.trajectory import Trajectory
+from ..units import LAMMPS_UNITS
 from .assembly import assemble
 from .columns import ColumnRoles
-from .conditions import Trait
 from .driving_column import find_driving_column
+from .frame_evidence import FrameEvidence
 from .frame_rows import match_intervals
-from .run import REPLICA, Bias, Run, positive_temperature
+from .run import REPLICA, Run, positive_temperature
 from .sampling import Sampling
-from .swaps import make_history
-
-# --------------------------------------------------------------------------------------------------
-# Evidence on the ensemble from the momenta and elements in frames of extended XYZ.
-#
-# Such a file has no input that states a thermostat or a Monte Carlo move.
-
-_KINETIC = "kinetic_energy"
-_COLUMNS = ["species", "masses", "momenta"]  # ASE's names; p²/2m is in eV
-_MOST_WAITING = 128  # frames; the comments of small ones take more memory than their rows
-_AT_REST = 0.1  # a centre of mass with less than this part of its thermal energy is held
-_UNCHECKED = Detail(
-    "the frames have no momenta, so the thermostat and the temperature are not checked"
-)
-_SEMI_GRAND = Bias("the chemical potential that changes the composition of its frames", "", False)
-
-
-class FrameAtoms:
-    """Collects the kinetic energy and the changes of the elements, while frames are scanned."""
-
-    def __init__(self, path: PathLike) -> None:
-        self._reader = FrameReader(Trajectory(path))
-        self._waiting: list[RawFrame] = []
-        self._n_bytes = 0
-        self._n_frames = 0
-        self._kinetic_eV: list[Array] = []  # of each chunk that has momenta
-        self._drift_eV = 0.0  # kinetic energy of the centre of mass, summed over the frames
-        self._is_moving = np.zeros((), dtype=bool)  # (N, 3) once there are momenta
-        self._last_species: Any = None  # (N,) names in the last frame that was parsed
-        # by element: its atoms in each frame, and those of the frame before that became another one
-        self._n_atoms: dict[bytes, dict[int, Array]] = {}
-        self._n_changed: dict[bytes, dict[int, Array]] = {}
-
-    def add(self, frame: RawFrame) -> None:
-        """Take the next frame, which has as many atoms as the earlier ones."""
-        is_alike = not self._waiting or frame.header.columns == self._waiting[0].header.columns
-        if not is_alike or self._n_bytes > CHUNK_BYTES or len(self._waiting) == _MOST_WAITING:
-            self._parse()
-        self._waiting.append(frame)
-        self._n_bytes += len(frame.rows)
-
-    def collect_columns(self) -> list[Column]:
-        """Return the kinetic energy and the temperature of all frames; none without dynamics."""
-        self._parse()
-        kinetic = Column(_KINETIC, "electronvolt", np.concatenate([[], *self._kinetic_eV]))
-        is_whole = len(kinetic.values) == self._n_frames and np.isfinite(kinetic.values).all()
-        if not is_whole or not fluctuates(kinetic):  # Monte Carlo leaves momenta as they are
-            return []
-        n_degrees = int(self._is_moving.sum())
-        if n_degrees > 3 and self._drift_eV < _AT_REST * 3 / n_degrees * kinetic.values.sum():
-            n_degrees -= 3
-        kelvins = kinetic.values / thermal_energy_eV(n_degrees / 2)
-        return [kinetic, Column("temperature", "kelvin", kelvins)]
-
-    def describe(self, run: Run, kept: Any) -> Run:
-        """Return a run with what the atoms show; `kept` are the places of its frames (n,)."""
-        if not run.table.has(_KINETIC) and not run.table.has(run.roles.temperature):
-            run = replace(run, notes=(_UNCHECKED, *run.notes))
-        n_atoms = {name: self._join(x)[kept] for name, x in self._n_atoms.items()}
-        swaps = {
-            spelled(name.decode("latin1")): np.cumsum(n_changed) / n_atoms[name].mean()
-            for name, chunks in self._n_changed.items()
-            if (n_changed := self._join(chunks)[kept])[1:].any() and n_atoms[name].any()
-        }
-        if not swaps:
-            return run
-        is_semi_grand = any(np.ptp(counts) for counts in n_atoms.values())
-        return replace(
-            run,
-            biases=(_SEMI_GRAND,) if is_semi_grand else (),
-            traits=run.traits | {Trait.SWAPS},
-            swapping=tuple(swaps),
-            swaps=make_history([(run.steps, run.replicas, swaps)]),
-        )
-
-    def _join(self, chunks: dict[int, Array]) -> Array:
-        """Return numbers of all frames from chunks by their first frame; 0 in those that lack."""
-        values = np.zeros(self._n_frames)
-        for start, chunk in chunks.items():
-            values[start : start + len(chunk)] = chunk
-        return values
-
-    def _parse(self) -> None:
-        """Parse the waiting frames. Averages need no atoms, so damaged ones only tell nothing."""
-        frames = self._waiting
-        self._waiting = []
-        self._n_bytes = 0
-        if frames and any(name in _COLUMNS for name, *_ in frames[0].header.columns.fields):
-            with suppress(QuorumError):
-                table = self._reader.table(frames, _COLUMNS)
-                if "species" in table:
-                    self._add_species(table["species"])
-                if table.get("momenta", np.empty(0)).shape[2:] == (3,):
-                    self._add_momenta(table)
-        self._n_frames += len(frames)
-
-    def _add_species(self, species: Any) -> None:
-        first = species[0] if self._last_species is None else self._last_species
-        before = np.concatenate([[first], species[:-1]])
-        has_changed = before != species
-        for name in {*first, *species[has_changed]}:
-            self._n_atoms.setdefault(name, {})[self._n_frames] = (species == name).sum(axis=1)
-            n_changed = (has_changed & (before == name)).sum(axis=1)
-            self._n_changed.setdefault(name, {})[self._n_frames] = n_changed
-        self._last_species = species[-1]
-
-    def _add_momenta(self, table: dict[str, Any]) -> None:
-        masses_Da = table.get("masses")
-        if masses_Da is None:
-            if "species" not in table:
-                return
-            masses_Da = np.zeros(table["species"].shape)
-            for name in self._n_atoms:
-                masses_Da[table["species"] == name] = mass_Da(spelled(name.decode("latin1")))
-        momenta = table["momenta"].astype(float)
-        with np.errstate(all="ignore"):
-            self._kinetic_eV.append(((momenta**2).sum(axis=2) / (2 * masses_Da)).sum(axis=1))
-            self._drift_eV += (
-                (momenta.sum(axis=1) ** 2).sum(axis=1) / (2 * masses_Da.sum(axis=1))
-            ).sum()
-        self._is_moving = self._is_moving | (momenta != 0).any(axis=0)
-
-
-# --------------------------------------------------------------------------------------------------
-# Read runs from extended XYZ (energies in eV), and from `dump_observer observe` of GPUMD.
 
 MEMBERS = "energy_ensemble"
 DRIVING = "energy"
@@ -169,7 +41,7 @@ WORDS = ColumnRoles(
     volume="volume",
     positions=("volume", "density", "energy_uncertainty*"),
     with_driving=("free_energy", "total_energy", "potential_energy"),
-    no_observable=(REPLICA, "step", "time"),
+    no_observable=(REPLICA, "step", "time", "target_*"),
     momenta=("temperature", "kinetic*", "total_energy", "pressure*"),
     forces=("pressure*", "stress*", "virial*"),
     energies=(DRIVING,),
@@ -222,7 +94,7 @@ def load_run(
         )
     kelvin = positive_temperature(temperature_K)
     of_gpumd = GPUMD_FILE.fullmatch(Path(path).name)
-    atoms = FrameAtoms(path)
+    atoms = FrameEvidence(path)
     read = _read_observers(path, every) if of_gpumd else _read(path, members, every, units, atoms)
     table, names, energies_eV, notes, potentials = read
     steps = tables.whole_numbers(path, "step", table.column("step").values)
@@ -304,7 +176,7 @@ _Contents = tuple[Table, tuple[str, ...], Array | None, tuple[str, ...], tuple[s
 
 
 def _read(
-    path: PathLike, keys: str | None, every: int | None, units: str | None, atoms: FrameAtoms
+    path: PathLike, keys: str | None, every: int | None, units: str | None, atoms: FrameEvidence
 ) -> _Contents:
     """Read the comments of all frames, and pass the frames on to `atoms`."""
     names, potentials = tuple[str, ...](), tuple[str, ...]()

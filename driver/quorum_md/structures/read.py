@@ -65,6 +65,13 @@ def read_as_written(path: PathLike, index: str) -> list[Atoms]:
         return _structures(trajectory, index)
 
 
+def iter_as_written(path: PathLike) -> Iterator[Atoms]:
+    """Read the structures of a file one by one, as `read_as_written` does."""
+    trajectory = Trajectory(path)
+    trajectory.asks_for_cell = False
+    return (_atoms_of(trajectory, frame) for frame in _frames(trajectory))
+
+
 def read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
     """Like `read_as_written`. With `may_mix`, a site that elements share gets one of them."""
     if not may_mix or not Path(path).is_file() or frame_format(path):
