@@ -146,8 +146,9 @@ def test_sites_where_vibrations_blur_the_shells(exchange, drift, tmp_path):
     write(tmp_path / "ideal.xyz", ideal, format="extxyz")
     made = short_range_order(frames, lattice="bcc", sites=str(tmp_path / "ideal.xyz"))
     np.testing.assert_allclose(made.evaluate(frames), expected)
+    np.testing.assert_allclose(short_range_order(frames, "bcc").evaluate(frames), expected)
     # by distance neighbours of the two shells are taken for each other
-    blurred = short_range_order(frames, lattice="bcc").evaluate(frames)
+    blurred = short_range_order(frames, windows_A=[(1.3, 2.8), (2.8, 3.62)]).evaluate(frames)
     assert np.abs(blurred - expected).max() > 0.05
     broken = replace(frames, positions=frames.positions.copy())
     broken.positions[20, 5] = broken.positions[20, 6]

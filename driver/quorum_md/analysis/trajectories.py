@@ -115,6 +115,7 @@ TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a f
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
 _ORDER = "short_range_order"
+_CHEMICAL_ORDERS = (_ORDER, "long_range_order")
 _SIMILAR_WIDTHS = 0.1  # relative difference between two boxes
 _FROZEN_ORDER = Reason(
     Kind.FEW_SWAPS,
@@ -161,7 +162,7 @@ class TrajectoryObservables:
         function = cache(_function)  # observables of one model share it
         samples, of_order = [], []
         keeps_elements = True
-        has_order = any(name.partition(":")[0] == _ORDER for name in names)
+        has_order = any(name.partition(":")[0] in _CHEMICAL_ORDERS for name in names)
         for run, files in zip(runs, trajectories, strict=True):
             files = open_files(run, files)
             run = doubt_unsorted_frames(run, files)
@@ -289,7 +290,7 @@ class TrajectoryObservables:
             notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
         own = [note for series in ordered for note in series.notes]
         doubts = {note.kind: note for note in own if isinstance(note, Reason)}
-        if name.partition(":")[0] == _ORDER and self._has_frozen_order:
+        if name.partition(":")[0] in _CHEMICAL_ORDERS and self._has_frozen_order:
             doubts[_FROZEN_ORDER.kind] = _FROZEN_ORDER
         details = [f"{name}: {note}" for note in own if isinstance(note, Reason | Detail)]
         n_frames = sum(len(self.runs[k].steps) for k in group.numbers)

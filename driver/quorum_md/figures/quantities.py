@@ -25,7 +25,12 @@ _SYMBOLS = {
     "molecular_fraction": r"x_\mathrm{mol}",
     "raman": r"\mathrm{Raman\ activity}",
     **{"dielectric_constant": r"\varepsilon", "dielectric_tensor": r"\varepsilon_{ij}"},
-    **{"rdf": "g_{}(r)", "short_range_order": r"\alpha", "steinhardt": "Q_{}"},
+    **{
+        "rdf": "g_{}(r)",
+        "short_range_order": r"\alpha",
+        "long_range_order": r"\eta",
+        "steinhardt": "Q_{}",
+    },
     **{"thermal conductivity": r"\kappa", "viscosity (of a liquid)": r"\eta"},
     **{"msd": r"\langle\Delta r^2\rangle_{}", "diffusion": "D_{}", "coordination": "n_{}"},
 }

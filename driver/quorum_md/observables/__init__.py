@@ -34,7 +34,7 @@ from ..base.values import convert, meant, path, unit_of
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import Trajectory
-from . import diffusion, dipoles, order, spectra, structure, unit_cell
+from . import diffusion, dipoles, long_range_order, order, spectra, structure, unit_cell
 from .frames import Axis, PerFrame, Series
 from .unit_cell import crystal_named, lattice_or_file
 
@@ -160,6 +160,7 @@ RECIPES: dict[str, Function] = {
     "coordination": structure.coordination,
     "molecular_fraction": structure.molecular_fraction,
     "short_range_order": order.short_range_order,
+    "long_range_order": long_range_order.long_range_order,
     "composition": structure.composition,
     "volume": structure.volume,
     "density": structure.density,

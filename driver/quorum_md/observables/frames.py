@@ -174,15 +174,19 @@ _N_NEAR = 26  # neighbours that tell the density around an atom
 
 def has_vacuum(frames: Frames) -> bool:
     """Return whether the last frame is open or has a nearly empty layer, as beside a slab."""
-    if not frames.pbc.all():
-        return True
-    inverse = np.linalg.inv(frames.cells[-1])
+    return not frames.pbc.all() or bool(find_open_directions(frames).any())
+
+
+def find_open_directions(frames: Frames) -> NDArray[np.bool_]:
+    """Return the directions (3,) in which the last frame is not periodic, or has such a layer."""
+    (cell,) = complete_cells(np.where(frames.pbc[:, None], frames.cells[-1:], 0.0))
+    inverse = np.linalg.inv(cell)
     fractions = np.sort(frames.positions[-1] @ inverse % 1, axis=0)
     n_vapour = frames.n_atoms // 100  # atoms that the layer may hold
     widths = ((np.roll(fractions, -1 - n_vapour, axis=0) - fractions) % 1).max(axis=0)
     is_thick = widths / np.linalg.norm(inverse, axis=0) > _VACUUM_A
     # a gas has such gaps by chance, but few atoms are missing from them
-    return bool((is_thick & (widths * frames.n_atoms > 30 + 10 * n_vapour)).any())
+    return np.asarray(~frames.pbc | (is_thick & (widths * frames.n_atoms > 30 + 10 * n_vapour)))
 
 
 def measure_distances_A(frame: Frames, n_neighbours: int) -> Array:

@@ -22,10 +22,10 @@ from .frames import (
     PerFrame,
     Series,
     has_vacuum,
-    measure_distances_A,
     nearest_neighbours,
     neighbours_within,
 )
+from .lattice_sites import LATTICES, SiteFinder, measure_constant_A
 from .structure import check_cutoff, pair_counts, pairs_of
 from .unit_cell import UnitCells, crystal_named
 
@@ -39,19 +39,15 @@ from .unit_cell import UnitCells, crystal_named
 # even if thermal motion gives the species different numbers of neighbours. Beside vacuum, a
 # segregated element has fewer neighbours, so c_j is its share in the ends of the shell's pairs.
 #
-# Neighbours are found by distance, in windows that scale with the volume. If vibrations blur the
-# shells, atoms are assigned to the sites of a reference lattice, whose neighbours do not change.
+# Vibrations and unequal sizes make the shells overlap, above all the first two of bcc. So the atoms
+# of a crystal are moved to the sites of its lattice, where they are counted. In other frames,
+# neighbours are found by distance, in windows that scale with the volume.
 
-# lattice: volume per atom in a³, squared shell radii in a²
-_SHELLS: dict[str, tuple[float, tuple[float, ...]]] = {
-    "sc": (1.0, (1, 2, 3, 4, 5, 6, 8)),
-    "bcc": (1 / 2, (3 / 4, 1, 2, 11 / 4, 3, 4, 19 / 4)),
-    "fcc": (1 / 4, (1 / 2, 1, 3 / 2, 2, 5 / 2, 3, 7 / 2)),
-    "diamond": (1 / 8, (3 / 16, 1 / 2, 11 / 16, 1, 19 / 16, 3 / 2, 27 / 16)),
-}
-_N_NEAREST = {"sc": 6, "bcc": 8, "fcc": 12, "diamond": 4}
 _POROUS = 0.95  # measured lattice parameter over that of the box, below which the box has voids
 _CROWDED = 1.25  # neighbours in the first shell over their ideal number, which no crystal reaches
+# Pairs within 1 % of the limit of the first shell, over those in it. In bcc, about 1 % of the pairs
+# are then counted in the wrong shell.
+_MOST_AT_LIMIT = 0.02
 _ROUNDS = 3  # iterations of assigning atoms and removing the drift of the crystal
 # q̄_6 of 12 neighbours: 0.37 or more in bcc and fcc however hot, 0.1 to 0.2 in melts and glasses
 _LEAST_ORDER = 0.25
@@ -60,7 +56,7 @@ _MARGIN = 1.5  # width of the layer of periodic images around the cell, in site 
 
 def short_range_order(
     first: Frames,
-    lattice: Annotated[str, either(_SHELLS)] | None = None,
+    lattice: Annotated[str, either(LATTICES)] | None = None,
     *,
     shells: int = 2,
     windows_A: Sequence[Sequence[float]] | None = None,
@@ -69,8 +65,8 @@ def short_range_order(
     """Warren–Cowley α per frame: (F, shells, pairs), for all pairs i ≤ j of elements.
 
     Args:
-        lattice: "bcc", "fcc", "sc" or "diamond": windows end half way between its shells, and scale
-            with the volume.
+        lattice: "bcc", "fcc", "sc" or "diamond". The atoms of a single crystal are counted on its
+            sites. In other frames, windows of distance end half way between its shells.
         shells: number of shells.
         windows_A: (shells, 2) smallest and largest distance of each shell in the first frame, in
             place of `lattice`.
@@ -81,42 +77,14 @@ def short_range_order(
     if len(first.elements) < 2:
         raise QuorumError(f"short-range order: has only {first.elements[0]}, expected two elements")
     assignment = None if sites is None else Sites(first, sites)
-    ideal = first.part(slice(0, 1)) if assignment is None else assignment.frames
-    windows = _windows(shells, lattice, windows_A)
-    is_open = has_vacuum(ideal)
-    if lattice is not None:
-        measured_A = float(_measure_constants_A(ideal, lattice)[0])
-        of_box_A = np.cbrt(float(ideal.volumes_A3[0]) / ideal.n_atoms / _SHELLS[lattice][0])
-        is_open = is_open or measured_A < _POROUS * of_box_A
-        windows = windows * (measured_A if is_open else of_box_A)
-    check_cutoff(first, "windows_A", float(windows.max()))
-    # the windows are some of the bins of a histogram
-    edges = np.unique(windows)
-    columns = np.searchsorted(edges, windows[:, 0])
+    counter = _ShellCounter(first, lattice, _windows(shells, lattice, windows_A), assignment)
     a, b, labels = pairs_of(first.elements, "all")
-    crystal = assignment is None and lattice in ("bcc", "fcc")  # True until a frame has melted
-    last = first
-
-    def find_scales(frames: Frames) -> Array:
-        if not is_open:
-            return np.cbrt(frames.volumes_A3 / ideal.volumes_A3)
-        if lattice is None:
-            return np.ones(len(frames))
-        return _measure_constants_A(frames, lattice) / measured_A
 
     def evaluate(frames: Frames) -> Array:
-        nonlocal crystal, last
-        last = frames.part(slice(-1, None))
-        crystal = crystal and _is_crystal(frames, str(lattice))
-        if assignment is None:
-            histograms = pair_counts(frames, edges, find_scales(frames))
-        else:
-            frames = replace(frames, species=assignment.species(frames))
-            histograms = pair_counts(frames, edges, ideal=ideal)
-        counts = np.stack([x[..., columns] for x in histograms])
+        counts = counter.count(frames)
         total = counts.sum(axis=(1, 2), keepdims=True)
         c = frames.counts[:, :, None] / frames.n_atoms
-        if is_open:
+        if counter.is_open:
             c = counts.sum(axis=2) / np.maximum(total[:, 0], 1)
         if not total.all() or not (0 < c).all():
             raise QuorumError(
@@ -128,36 +96,143 @@ def short_range_order(
         alpha = (fractions - c) / (np.eye(len(frames.elements))[:, :, None] - c)
         return alpha[:, a, b].swapaxes(1, 2)
 
-    (number,) = (x.sum(axis=(0, 1))[columns] for x in pair_counts(ideal, edges))
-    per_atom_A3 = float(ideal.volumes_A3[0]) / first.n_atoms
-    where = "beside vacuum" if is_open else f"at {per_atom_A3:.3f} Å³ per atom"
-    notes: list[Sentence] = [
-        f"shell {k}: {low:.3f} to {high:.3f} Å {where}, {count / first.n_atoms:.2f} neighbours"
-        for k, ((low, high), count) in enumerate(zip(windows, number, strict=True), 1)
-    ]
-    notes.append(
-        f"a random alloy of {first.n_atoms} atoms has −1/(N − 1) = {-1 / (first.n_atoms - 1):.4f}"
-    )
-    if is_open:
-        notes.append("beside vacuum, the concentration of an element is its share in the bonds")
-    n_nearest = number[0] / first.n_atoms
-    if lattice is not None and n_nearest > _CROWDED * _N_NEAREST[lattice]:
-        fact = f"shell 1 has {n_nearest:.1f} neighbours, but {lattice} has {_N_NEAREST[lattice]}"
-        notes.append(Reason(Kind.WRONG_SYMMETRY, fact, "give the right lattice, or windows_A"))
-    numbers = tuple(str(k + 1) for k in range(len(windows)))
-    axes = Axis("shell", "", numbers), Axis("pair", "", labels)
-    was_crystal = crystal
-
     def finish(series: Series) -> Series:
-        if not is_open and (reason := _judge_lattice(last, lattice)):
-            return replace(series, notes=(*series.notes, reason))
-        if crystal == was_crystal:
-            return series
-        advice = "leave out what has melted, or give windows_A"
-        melted = Reason(Kind.MELTS, f"some frames are not {lattice}, and have no shells", advice)
-        return replace(series, notes=(*series.notes, melted))
+        return replace(series, notes=(*series.notes, *counter.judge()))
 
-    return PerFrame(evaluate, "1", axes, tuple(notes), finish=finish)
+    numbers = tuple(str(k + 1) for k in range(counter.n_shells))
+    axes = Axis("shell", "", numbers), Axis("pair", "", labels)
+    return PerFrame(evaluate, "1", axes, counter.describe(), finish=finish)
+
+
+class _ShellCounter:
+    """Counts the pairs in each shell, on sites if it can, for frames that are given in order.
+
+    `windows` (shells, 2) are in lattice parameters if there is a lattice, and else in Å.
+    """
+
+    def __init__(
+        self, first: Frames, lattice: str | None, windows: Array, assignment: "Sites | None"
+    ) -> None:
+        self.n_shells = len(windows)
+        self._lattice = lattice
+        self._assignment = assignment
+        self._ideal = ideal = first.part(slice(0, 1)) if assignment is None else assignment.frames
+        self.is_open = has_vacuum(ideal)
+        self._windows = self._windows_A = windows
+        self._finder = None
+        self._ideal_on_sites: Frames | None = None
+        if lattice is not None:
+            self._measured_A = measure_constant_A(ideal, LATTICES[lattice])
+            volume_A3 = float(ideal.volumes_A3[0]) / ideal.n_atoms
+            of_box_A = np.cbrt(volume_A3 / LATTICES[lattice].volume)
+            self.is_open |= bool(self._measured_A < _POROUS * of_box_A)
+            self._windows_A = windows * (self._measured_A if self.is_open else of_box_A)
+        check_cutoff(first, "windows_A", float(self._windows_A.max()))
+        if lattice is not None:
+            self._finder = SiteFinder(ideal, lattice)
+            self._ideal_on_sites = self._finder.place(ideal).frames or None
+        self._has_melted = False
+        self._n_by_distance = 0
+        self._last_by_distance = ideal
+
+    def count(self, frames: Frames) -> Integers:
+        """Return the numbers (F, S, S, shells) of neighbours of each element by each element."""
+        if self._assignment is not None:
+            frames = replace(frames, species=self._assignment.species(frames))
+            if self._ideal_on_sites:
+                return _count_in(self._windows, frames, ideal=self._ideal_on_sites)
+            self._n_by_distance += len(frames)
+            return _count_in(self._windows_A, frames, ideal=self._ideal)
+        if self._finder is None:
+            return _count_in(self._windows_A, frames, self._find_scales(frames))
+        is_crystal, placed = self._finder.place(frames)
+        n_elements = len(frames.elements)
+        counts = np.empty((len(frames), n_elements, n_elements, self.n_shells), dtype=np.int64)
+        if placed:
+            counts[is_crystal] = _count_in(self._windows, placed)
+        if others := frames.part(~is_crystal):
+            counts[~is_crystal] = _count_in(self._windows_A, others, self._find_scales(others))
+            self._n_by_distance += len(others)
+            self._last_by_distance = others.part(slice(-1, None))
+            if self._lattice in ("bcc", "fcc") and not self._has_melted:
+                self._has_melted = not _is_crystal(others, str(self._lattice))
+        return counts
+
+    def _find_scales(self, frames: Frames) -> Array:
+        """Return the factors (F,) of the windows in Å, which follow the expansion."""
+        if not self.is_open:
+            return np.cbrt(frames.volumes_A3 / self._ideal.volumes_A3)
+        if self._lattice is None:
+            return np.ones(len(frames))
+        singles = (frames.part(slice(k, k + 1)) for k in range(len(frames)))
+        constants_A = [measure_constant_A(x, LATTICES[self._lattice]) for x in singles]
+        return np.array(constants_A) / self._measured_A
+
+    def describe(self) -> tuple[Sentence, ...]:
+        """Return notes on the shells of the first frame, and a reason if they cannot be right."""
+        n_atoms = self._ideal.n_atoms
+        if self._ideal_on_sites:
+            counts = _count_in(self._windows, self._ideal_on_sites)
+            places = [f"on the sites of {self._lattice}"] * self.n_shells
+        else:
+            counts = _count_in(self._windows_A, self._ideal)
+            volume_A3 = float(self._ideal.volumes_A3[0]) / n_atoms
+            where = "beside vacuum" if self.is_open else f"at {volume_A3:.3f} Å³ per atom"
+            places = [f"{low:.3f} to {high:.3f} Å {where}" for low, high in self._windows_A]
+        n_neighbours = counts.sum(axis=(0, 1, 2)) / n_atoms
+        notes: list[Sentence] = [
+            f"shell {k}: {place}, {number:.2f} neighbours"
+            for k, (place, number) in enumerate(zip(places, n_neighbours, strict=True), 1)
+        ]
+        notes.append(f"a random alloy of {n_atoms} atoms has −1/(N − 1) = {-1 / (n_atoms - 1):.4f}")
+        if self.is_open:
+            notes.append("beside vacuum, the concentration of an element is its share in the bonds")
+        n_ideal = LATTICES[self._lattice].n_nearest if self._lattice else np.inf
+        if n_neighbours[0] > _CROWDED * n_ideal:
+            fact = (
+                f"shell 1 has {n_neighbours[0]:.1f} neighbours, but {self._lattice} has {n_ideal}"
+            )
+            notes.append(Reason(Kind.WRONG_SYMMETRY, fact, "give the right lattice, or windows_A"))
+        return tuple(notes)
+
+    def judge(self) -> list[Sentence]:
+        """Return what is to be said of the frames whose shells were found by distance."""
+        if not self._n_by_distance:
+            return []
+        last = self._last_by_distance
+        if not self.is_open and (reason := _judge_lattice(last, self._lattice)):
+            return [reason]
+        if self._has_melted:
+            fact = f"some frames are not {self._lattice}, and have no shells"
+            return [Reason(Kind.MELTS, fact, "leave out what has melted, or give windows_A")]
+        if self._assignment is not None:
+            fact = "the sites are not those of an ideal structure, so that their shells overlap"
+            advice = "give a file of the ideal structure as sites"
+            return [Reason(Kind.WRONG_SYMMETRY, fact, advice)] if self._overlap(last) else []
+        fact = (
+            f"{self._n_by_distance} frames are no single {self._lattice} crystal, and are counted "
+            "by distance"
+        )
+        if not self._overlap(last):
+            return [fact]
+        advice = "run a single crystal, or give windows_A to accept these distances as the shells"
+        return [Reason(Kind.WRONG_SYMMETRY, f"{fact}, although their shells overlap", advice)]
+
+    def _overlap(self, frame: Frames) -> bool:
+        """Return whether many pairs of a frame are near the outer limit of the first shell."""
+        scales = self._find_scales(frame)
+        first_A = self._windows_A[:1]
+        n_near = _count_in(first_A[:, 1:] * [0.99, 1.01], frame, scales).sum()
+        return bool(n_near > _MOST_AT_LIMIT * _count_in(first_A, frame, scales).sum())
+
+
+def _count_in(
+    windows: Array, frames: Frames, scales: Array | None = None, ideal: Frames | None = None
+) -> Integers:
+    """Return the pairs (F, S, S, n) in windows (n, 2) of distance; see `pair_counts`."""
+    edges = np.unique(windows)  # the windows are some of the bins of a histogram
+    columns = np.searchsorted(edges, windows[:, 0])
+    return np.stack([x[..., columns] for x in pair_counts(frames, edges, scales, ideal)])
 
 
 def _judge_lattice(frame: Frames, lattice: str | None) -> Reason | None:
@@ -183,21 +258,14 @@ def _is_crystal(frames: Frames, lattice: str) -> bool:
     return order >= _LEAST_ORDER
 
 
-def _measure_constants_A(frames: Frames, lattice: str) -> Array:
-    """Return the lattice parameter (F,) that the distance of nearest neighbours gives."""
-    singles = (frames.part(slice(k, k + 1)) for k in range(len(frames)))
-    distances_A = [np.median(measure_distances_A(x, _N_NEAREST[lattice])) for x in singles]
-    return np.asarray(np.array(distances_A) / np.sqrt(_SHELLS[lattice][1][0]))
-
-
 def _windows(
     shells: int, lattice: str | None, windows_A: Sequence[Sequence[float]] | None
 ) -> Array:
     """Smallest and largest distance of the shells (n, 2), as given or in lattice parameters."""
-    if (lattice is None) == (windows_A is None) or lattice not in (None, *_SHELLS):
+    if (lattice is None) == (windows_A is None) or lattice not in (None, *LATTICES):
         raise QuorumError(
             f"short-range order: got lattice={lattice!r} and windows_A={windows_A!r}, expected one "
-            f"of them, the lattice from {', '.join(_SHELLS)}"
+            f"of them, the lattice from {', '.join(LATTICES)}"
         )
     if windows_A is not None:
         given = np.asarray(windows_A, dtype=float)
@@ -207,7 +275,7 @@ def _windows(
         expect(good, "windows_A", given.tolist(), "rising, separate pairs of distances")
         return given
     expect(shells in range(1, 7), "shells", shells, "1 to 6")
-    radii = np.sqrt(_SHELLS[str(lattice)][1])
+    radii = np.sqrt(LATTICES[str(lattice)].squared_radii)
     cuts = (radii[1:] + radii[:-1]) / 2
     # anything closer than the first shell is one of its neighbours, displaced
     lows = np.concatenate([[radii[0] / 2], cuts])
