@@ -1,12 +1,12 @@
 <!-- The model in a process of its own, on this machine or another, behind a socket.
 
-     Run:      the two commands under socket.xml in README.md
+     Run:      quorum i-pi socket.xml, and beside it quorum client; see README.md
      Average:  quorum reweight socket.xml
 
-     In a batch job put the number of the job into the address, so that two jobs on one machine do
-     not share a socket. Several clients share the work of several beads or systems.
+     sockets_prefix puts the socket into this folder, where no client of another job finds it.
+     Several clients share the work of several beads or systems.
 -->
-<simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
+<simulation sockets_prefix='./ipi_' verbosity='low' safe_stride='20' floatformat='%23.15e'>
 
   <output prefix='simulation'>
     <properties filename='out' stride='10'> [ step, time{picosecond}, conserved{electronvolt},

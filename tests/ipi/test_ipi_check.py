@@ -35,7 +35,7 @@ def test_good_input(folder, capfd):
     text = simulation(force_field=direct(2), systems=system(beads=4))
     (folder / "input.xml").write_text(text)
     before = set(folder.iterdir())
-    models, summary = check_input("input.xml")
+    models, summary, _ = check_input("input.xml")
     assert summary.startswith("1 systems, 4 beads in all\n")
     assert models["ff"].n_atoms == 32
     assert capfd.readouterr().out == "", "i-PI's remarks are kept for the run"

@@ -136,6 +136,7 @@ KINDS = {
     ),
     "i-pi-nvt": ("constant volume and temperature", "ipi/nvt.xml ipi/start.xyz"),
     "i-pi-npt": ("constant pressure and temperature", "ipi/npt.xml ipi/start.xyz"),
+    "i-pi-socket": ("the model in a client, behind a socket", "ipi/socket.xml ipi/start.xyz"),
     "i-pi-path-integrals": ("path integrals", "ipi/path_integrals.xml ipi/start.xyz"),
     "i-pi-temperatures": ("several temperatures at once", "ipi/temperatures.xml ipi/start.xyz"),
     "i-pi-swaps": ("swap Monte Carlo of unlike atoms", "ipi/swaps.xml ipi/start.xyz"),

@@ -37,7 +37,7 @@ def run_i_pi(args: argparse.Namespace) -> None:
             raise
         raise QuorumError("i-PI is not installed; run `pip install 'quorum-md[ipi]'`") from error
     if args.check:
-        print(check_input(args.input)[1])
+        print(check_input(args.input).summary)
     else:
         run_ipi(args.input, args.verbosity, args.sockets_prefix, args.wait)
 

@@ -34,6 +34,7 @@ _COMMANDS = {
     "runs/learn": "quorum learn",
     "ipi/": "quorum i-pi",
 }
+_CLIENT = "quorum client --unix quorum --prefix ./ipi_ --model nbmotaw3 --template start.xyz"
 _PLACE = "# export PATH=/path/of/environment/bin:$PATH"  # in job scripts
 _EXPORT = "export LAMMPS_PLUGIN_PATH=$(quorum lammps path"
 _ONLY_MESHES = ("aims",)  # DFT codes that take no list of k-points
@@ -66,7 +67,10 @@ def run_new(args: argparse.Namespace) -> None:
     if code:
         print(f"\nPut your paths and settings into dft.py, then:  {inside}{command} {first.name} "
               "--check --dft", end="")  # fmt: skip
-    print(f"\nRun it:  {inside}{command} {first.name}")
+    if args.kind == "i-pi-socket":  # a comment of XML cannot have the two hyphens of an option
+        print(f"\nRun it:  {inside}{command} {first.name} &\nand:     {inside}{_CLIENT}")
+    else:
+        print(f"\nRun it:  {inside}{command} {first.name}")
     for following in re.findall(r"# [Tt]hen: (quorum .+)", text):
         print(f"Then:    {following}")
 

@@ -11,6 +11,7 @@ with spaces. Numbers are native-endian int32 and float64 in atomic units.
     GETFORCE    answered by FORCEREADY, potential (B), int32 N, forces (B × 3N), virials (B × 9),
                 B × [int32 length, extras]; in shared memory by FORCEREADY and the extras
     EXIT        ends the client
+    OTHERMODEL  only of `quorum i-pi`, to a client that has named another model than the run's
 
 ASE's `SocketIOCalculator` sends a zero byte as the text of INIT, and does not accept NaN.
 
@@ -35,6 +36,7 @@ _RETRY_S, _CONNECT_S = 0.1, 5.0  # pause between two attempts to connect, and le
 # time to wait for a GETFORCE after POSDATA: at first, and once the server has sent both together
 _FIRST_LOOK_S, _LATER_LOOK_S = 0.02, 1.0
 _FAREWELL_S = 5.0  # time that a client which stops gives i-PI to notice
+OTHER_MODEL = b"OTHERMODEL".ljust(_HEADER_BYTES)
 _SEGMENT_MARK = b"ipi_shm_"  # first bytes in the names of i-PI's memory segments, but of no cell
 
 Arrays = Sequence[np.ndarray]
@@ -172,6 +174,11 @@ class Client:
                     raise Ended("stopped")
             elif header == b"EXIT":
                 raise Ended("exit")
+            elif header == OTHER_MODEL.rstrip():
+                raise QuorumError(
+                    "the run at this address has another model, and has turned this client away; "
+                    "give the model of that run, or the address of your own"
+                )
             else:
                 raise _not_ipi(f"the message {header!r}")
 

@@ -18,6 +18,10 @@ _NEW_RUN = (
 )
 
 
+class OtherModelError(Exception):
+    """A client has joined a run that is under way with another model; the text names both."""
+
+
 class ClientModels:
     """The models that clients have named, by force field. Foreign clients name none.
 
@@ -30,6 +34,7 @@ class ClientModels:
             raise QuorumError(f"{path}: <?quorum-clients?>: has another format; update quorum-md")
         self._models: dict[str, str] = stored.get("models", {})
         self._noticed: set[str] = set()
+        self._is_under_way = False  # True after the first step of this process
         self._lock = threading.Lock()  # each socket has a thread
         for field in self._models.keys() & direct.keys():
             if direct[field].potential.digest not in self._models[field]:
@@ -39,7 +44,11 @@ class ClientModels:
                 )
 
     def listen(self, simulation: Any, fail: Callable[[QuorumError], NoReturn]) -> None:
-        """Let all sockets show their replies before i-PI uses them; *fail* ends i-PI."""
+        """Let all sockets show their replies before i-PI uses them.
+
+        A second model before the end of the first step may be the intended one, so *fail* ends
+        i-PI. A later one raises `OtherModelError`.
+        """
         for name, field in simulation.fflist.items():
             for full_name, socket in _list_sockets(name, field):
                 socket._hear = partial(self._hear, full_name, fail)
@@ -53,6 +62,8 @@ class ClientModels:
         with self._lock:
             known = self._models.setdefault(field, model)
         if model != known and identify_model(model) != identify_model(known):
+            if self._is_under_way:
+                raise OtherModelError(f"serves another model ({model}) than the run ({known})")
             fail(
                 QuorumError(
                     f"<ffsocket> {field}: a client serves another model ({model}) than the run so "
@@ -63,6 +74,7 @@ class ClientModels:
 
     def write_notices(self, simulation: Any, step: int) -> None:
         """Name each newly known model in the properties files of the systems that use it."""
+        self._is_under_way = True
         with self._lock:
             new = {x: model for x, model in self._models.items() if x not in self._noticed}
         self._noticed |= new.keys()

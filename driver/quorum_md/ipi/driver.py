@@ -16,6 +16,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from multiprocessing import resource_tracker
 from multiprocessing.connection import wait
@@ -40,9 +41,11 @@ from ipi.utils.softexit import softexit
 
 from ..errors import QuorumError, warn
 from . import patches
+from .client import OTHER_MODEL
+from .client_models import OtherModelError
 from .input import from_words
 from .lookout import Lookout, spare_members
-from .model import IpiModel, Reply
+from .model import LARGEST_BOHR, IpiModel, Reply
 
 if not hasattr(softexit, "lock"):  # older versions end with exit code 0 after an error
     raise QuorumError("i-PI is older than 3.3.1; run `pip install -U 'ipi>=3.3.1,<3.4'`")
@@ -413,6 +416,12 @@ class Clients(InterfaceSocket):
             done = read(request)
         except Disconnected:
             pass
+        except OtherModelError as error:
+            with suppress(Disconnected):
+                client.sendall(OTHER_MODEL)
+            client.exit_on_disconnect = False  # it has never belonged to this run
+            self._give_up(client, str(error), "if it is of another job, give each its own socket")
+            return
         except (InvalidSize, ValueError, TypeError, MemoryError) as error:
             why = f"sent what cannot be used ({str(error) or 'another number of atoms'})"
         if not done:
@@ -434,8 +443,20 @@ class Clients(InterfaceSocket):
         client.status = Status.Disconnected
         for request, at_work, _ in self.jobs:
             if at_work is client:
+                self._refuse_blown_up(request if isinstance(request, list) else [request])
                 self._requeue_disconnected(request, client)
         self.jobs = [job for job in self.jobs if job[1] is not client]
+
+    def _refuse_blown_up(self, requests: list[Any]) -> None:
+        """End the run if a client has left at a structure that no other one could evaluate."""
+        arrays = (x for request in requests for x in (request["pos"], request["cell"][0]))
+        if not all(np.abs(array).max(initial=0) < LARGEST_BOHR for array in arrays):
+            end_i_pi(
+                QuorumError(
+                    f"<ffsocket> {self.address}: the positions or the cell are not finite: the "
+                    "dynamics has blown up; shorten the time step"
+                )
+            )
 
 
 def _remove_dead_socket(path: str) -> None:

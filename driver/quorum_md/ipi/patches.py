@@ -9,6 +9,8 @@ import io
 import json
 import os
 import re
+import sys
+import threading
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -278,6 +280,29 @@ def system_that_asks(simulation: Any, request: Any) -> Any:
         if any(bead.request is request for c in components_of(system.forces) for bead in c._forces):
             return system
     return None
+
+
+def before_exit(conclude: Callable[[str], int]) -> None:
+    """Let a function choose the exit code, which is always 0 in i-PI, when RESTART is written.
+
+    It gets the status of the first request to end: "success", "restartable" or "bad".
+    """
+    statuses: list[str] = []
+    cleanup = softexit.cleanup
+    once = threading.RLock()  # several threads may come to the exit
+
+    def note_and_clean_up(status: str = "restartable", message: str = "") -> None:
+        statuses.append(status)
+        cleanup(status, message)
+
+    def leave(_: int) -> None:
+        once.acquire()
+        code = conclude(statuses[0])
+        sys.stdout.flush()
+        os._exit(code)
+
+    softexit.cleanup = note_and_clean_up
+    vars(sys.modules[type(softexit).__module__])["os"] = SimpleNamespace(path=os.path, _exit=leave)
 
 
 def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:

@@ -7,13 +7,14 @@ start structure.
 """
 
 import os
+import sys
 import threading
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from ase import Atoms
@@ -23,7 +24,7 @@ from ipi.utils.messages import info
 from ipi.utils.softexit import softexit
 
 from ..base import plumed
-from ..base.files import with_digests, write_atomically
+from ..base.files import STOPPED, lock, with_digests, write_atomically
 from ..base.mpi import count_started_ranks
 from ..base.reasons import Reason
 from ..errors import QuorumError, QuorumWarning, few, warn
@@ -58,13 +59,18 @@ from .quantities import (
 from .swaps import SwapRun
 
 
-def check_input(path: str) -> tuple[Models, str]:
+class CheckedInput(NamedTuple):
+    """What the check of an input has found."""
+
+    models: Models  # of its force fields, by the names of these
+    summary: str
+    prefix: str  # of its output files
+
+
+def check_input(path: str) -> CheckedInput:
     """Check the i-PI input *path* (XML or JSON).
 
     Relative paths in it start at the working folder of the process.
-
-    Returns:
-        The models of its force fields, by the names of these, and a summary.
 
     Raises:
         QuorumError: i-PI would stop or wait forever; a model, template or bias cannot be used; or
@@ -147,7 +153,7 @@ def check_input(path: str) -> tuple[Models, str]:
     if exchange:
         lines.append(f"replica exchange between {len(systems)} states")
     models = {name: model for name, (model, _) in fields.items() if isinstance(model, IpiModel)}
-    return models, "\n".join(lines)
+    return CheckedInput(models, "\n".join(lines), simulation.output.prefix.fetch())
 
 
 def _moves_fixed_edges(dynamics: Any) -> bool:
@@ -352,7 +358,9 @@ HOTTER, HOT_K = 100.0, 1e5
 def run_ipi(
     path: str, verbosity: str | None = None, sockets_prefix: str | None = None, wait_s: float = 0.0
 ) -> None:
-    """Check an i-PI input, run it, and end the process with code 0, as i-PI does.
+    """Check an i-PI input, run it, and end the process.
+
+    The exit code is 0 if the run is complete, 3 if it was stopped before, and 2 after an error.
 
     Args:
         path: the input.
@@ -360,7 +368,7 @@ def run_ipi(
         wait_s: time without any client after which the run ends with code 2; 0 waits forever.
 
     Raises:
-        QuorumError: the input cannot be used. Nothing has been written then.
+        QuorumError: the input cannot be used, or another run writes its output files.
     """
     if os.path.exists("EXIT"):
         raise QuorumError("EXIT: this file asks i-PI to end at once; remove it")
@@ -369,11 +377,16 @@ def run_ipi(
             f"{path}: {n_copies} copies of i-PI were started, and those in one folder overwrite "
             "each other's files; start one, with `srun -n 1` or without a launcher"
         )
-    models, _ = check_input(path)
+    models, _, prefix = check_input(path)
+    release = _lock_output(path, prefix)
     text = read_input(path)
     Clients.wait_s = wait_s
-    sampling = SamplingRun(path, text, models)
-    simulation = patches.load(path, text, Clients, sampling.hook, verbosity, sockets_prefix)
+    try:
+        sampling = SamplingRun(path, text, models)
+        simulation = patches.load(path, text, Clients, sampling.hook, verbosity, sockets_prefix)
+    except QuorumError:
+        release()
+        raise
     sampling.after_binding(simulation)
     patches.spare_threads(simulation)
     for field in simulation.fflist.values():
@@ -387,7 +400,8 @@ def run_ipi(
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally
     softexit.hard_exit = True
     threading.excepthook = end_with_thread
-    softexit.register_function(_say_how_to_go_on, path)
+    ending = Ending(path, simulation)
+    softexit.register_function(release)
     try:
         simulation.run()
     except (QuorumError, OSError) as error:
@@ -403,18 +417,61 @@ def run_ipi(
             ),
             "restartable",
         )
-    if simulation.exit_status == "success":  # i-PI's own last line sounds like a failure
-        words = f"\n{path}: the run is complete"
-        softexit.register_function(print, words, flush=True)
-    softexit.trigger(status=simulation.exit_status, message=simulation.exit_message)
+    # i-PI also reports success if the file EXIT or <total_time> has ended its loop
+    status = simulation.exit_status if ending.has_ended_by_itself() else "restartable"
+    softexit.trigger(status=status, message=simulation.exit_message)
 
 
-def _say_how_to_go_on(path: str) -> None:
-    """Print the command that continues a run, if a signal or the file EXIT has stopped it."""
-    first = "remove EXIT, and " if os.path.exists("EXIT") else ""
-    if first or getattr(softexit, "_killed", False):
-        words = f"\n{path}: stopped; {first}resume with `quorum i-pi RESTART`"
-        softexit.register_function(print, words, flush=True)  # last, after RESTART is written
+def _lock_output(path: str, prefix: str) -> Callable[[], None]:
+    """Keep other runs from the output files with a prefix; return the function that ends this."""
+    name = Path(f"{prefix}.lock")
+    file = name.with_name(f".{name.name}")
+    try:
+        held = lock(file)
+    except QuorumError as error:
+        if not isinstance(error.__cause__, BlockingIOError):
+            raise
+        raise QuorumError(
+            f"{path}: [output] prefix: another run is writing the files {prefix}.*; await its end, "
+            "or start this one in another folder"
+        ) from error
+
+    def release() -> None:
+        file.unlink(missing_ok=True)
+        held.close()
+
+    return release
+
+
+class Ending:
+    """The last line and the exit code of a run, unless `end_i_pi` ends it."""
+
+    def __init__(self, path: str, simulation: Any) -> None:
+        self._path = path
+        self._simulation = simulation
+        self._n_steps_done = 0
+        patches.after_every_step(simulation, self._count)
+        patches.before_exit(self._conclude)
+
+    def _count(self, n_steps_done: int) -> None:
+        if not softexit.triggered:  # i-PI discards a step during which it was stopped
+            self._n_steps_done = n_steps_done
+
+    def has_ended_by_itself(self) -> bool:
+        """Return whether all steps are done, or a motion such as a minimisation has ended."""
+        return bool(self._simulation.finished or self._n_steps_done >= self._simulation.tsteps)
+
+    def _conclude(self, status: str) -> int:
+        """Say how the run has ended, given the status of i-PI, and return the exit code."""
+        if status == "bad":
+            sys.stderr.write(f"error: {self._path}: i-PI reports a problem; see its last lines\n")
+            return 2
+        if status == "success" or self._n_steps_done >= self._simulation.tsteps:
+            sys.stdout.write(f"\n{self._path}: the run is complete\n")
+            return 0
+        first = "remove EXIT, and " if os.path.exists("EXIT") else ""
+        sys.stdout.write(f"\n{self._path}: stopped; {first}resume with `quorum i-pi RESTART`\n")
+        return STOPPED
 
 
 class HeatCheck:

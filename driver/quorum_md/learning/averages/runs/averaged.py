@@ -24,7 +24,7 @@ from ase import Atoms
 from ....analysis import average
 from ....analysis.trajectories import needs_positions
 from ....averages import Result
-from ....base.files import CONTINUE, write_atomically, writing
+from ....base.files import CONTINUE, STOPPED, write_atomically, writing
 from ....base.reasons import Kind, Reason, problem_in
 from ....errors import QuorumError, progress
 from ....lammps.plain_run import FREEDOM_OF_BAROSTAT, Limits, PlainRun
@@ -32,6 +32,7 @@ from ....lammps.potential import force_field_of_model
 from ....lammps.process import QUORUM, WATCH_S, end, first_error, is_from_outside, start, steps_in
 from ....lammps.stability import change_in_trajectory
 from ....migrations.stored_reasons import restored
+from ....models.dft.labeller import OutOfTime
 from ....observables import RECIPES
 from ....runs import ipi, lammps
 from ....runs.departures import Outside
@@ -309,6 +310,8 @@ class IpiRun(AveragedRun):
                     bar.update(max(0, steps_in(part.with_suffix(".out")) - bar.n))
         finally:
             end(process, signal.SIGKILL)
+        if code == STOPPED:
+            raise OutOfTime
         if code and not is_from_outside(code, output) and self._has_moved(part):
             return False  # it has exploded between two frames
         if code:
