@@ -40,7 +40,8 @@ def test_examples_use_only_names_of_the_reference():
             is_of_module = "." in name and inspect.ismodule(
                 documented.resolve(name.rpartition(".")[0])
             )
-            if is_of_module and not inspect.ismodule(thing) and all(thing is not x for x in known):
+            is_code = name != "quorum_md.libs" and not inspect.ismodule(thing)  # that is a folder
+            if is_of_module and is_code and all(thing is not x for x in known):
                 unlisted |= {f"{path}: {name}"} if name.split(".")[-1] not in constants else set()
     assert not unlisted
 

@@ -13,7 +13,8 @@ from ase.io import read, write
 
 from label_tools import copper
 from output_tools import outcar_head, outcar_step
-from quorum_md.errors import QuorumWarning
+from quorum_md.base.progress_log import listening
+from quorum_md.errors import QuorumWarning, warn
 from quorum_md.learning.averages.input import read_learn
 from quorum_md.learning.averages.labels import Labels
 from quorum_md.learning.common.cells import (
@@ -43,6 +44,12 @@ def folder(tmp_path):
     write(tmp_path / "cell.xyz", bulk("Cu", a=3.64), format="extxyz")
     shutil.copy(DFT, tmp_path)
     return tmp_path
+
+
+@pytest.fixture(autouse=True)
+def progress_as_warnings():
+    with listening(warn):
+        yield
 
 
 def labels_in(folder, fault="", executor=None):

@@ -34,7 +34,7 @@ def in_new_folder(tmp_path, monkeypatch):
 def made_up_runs(monkeypatch):
     use(monkeypatch, MODELS)
     monkeypatch.setitem(MASSES, "Nb", 92.906)
-    monkeypatch.setattr(api, "build_plugin", lambda _: None)
+    monkeypatch.setattr(api, "build_plugin", lambda: None)
     monkeypatch.setattr(api, "run_as_child", lambda path, *_: run(str(path), Alone()))
 
 

@@ -153,7 +153,8 @@ def test_a_state_with_the_sites_of_the_successor_ends_a_compound(tmp_path, monke
     state = PhaseRuns(system, store).find_column(0.5).states[1]
     store.write("state", state, 0, {"change": "", "steps": 1})
     runs = PhaseRuns(system, store)
-    assert not runs.states and runs.find_column(0.5).changes == {state: "it turns into B2"}
+    changes = {key: str(x) for key, x in runs.find_column(0.5).changes.items()}
+    assert not runs.states and changes == {state: "it turns into B2"}
 
 
 def test_a_strained_product_is_named_by_its_lattice_too(tmp_path):

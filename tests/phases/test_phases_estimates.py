@@ -415,7 +415,8 @@ def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
     (sentence,) = shortfalls(diagram.fitted)
     assert str(sentence).startswith("bcc: is unstable in the whole range")
     assert "atoms = 500" in str(sentence)
-    assert missing_phases(diagram.fitted, {"bcc": "omit it"}) == [f"{sentence}, or omit it"]
+    (missing,) = missing_phases(diagram.fitted, {"bcc": "omit it"})
+    assert str(missing) == f"{sentence}, or omit it"
     renamed = THREE.replace("bcc = {", "large = { atoms = 500,")
     melting["large"], before = BCC, blocks_in(tmp_path)
     assert diagram_of(tmp_path, renamed, RANGE).phases == ("fcc", "melt", "large")

@@ -78,7 +78,7 @@ def test_an_alloy_without_a_small_cell_is_named_and_casts_doubt(tmp_path, monkey
     more = "{}[state]\ntemperatures_K = [900]\n"
     search = run_search(tmp_path, "Cu3Au", more=more.format(""))
     reason = search.untried_alloys["random-fcc"]
-    assert reason.kind == Kind.INCOMPLETE_SEARCH and reason in search.lines()
+    assert reason.kind == Kind.INCOMPLETE_SEARCH and str(reason) in search.lines()
     assert 'fcc = { structure = "fcc", formula = "Cu3Au" }' in reason.advice
     own = '[phases]\nfcc = { structure = "fcc", formula = "Cu3Au" }\n'
     for cure in 'leave_out = ["random-fcc"]\n', own:

@@ -66,7 +66,7 @@ def test_failed_outputs_are_named_and_replaced_and_many_are_doubted(run, outputs
         _, of_three = verified(run, ["dft", *done[20:23]])
     assert verification.n_single_points == 18 and "failed_single_points" not in reasons
     assert all(str(outputs[k]) in str(x.message) for k, x in zip((3, 5), said, strict=False))
-    assert "3 of 23" in of_three["failed_single_points"]
+    assert "3 of 23" in str(of_three["failed_single_points"])
 
 
 def test_an_empty_output_is_left_out_and_asked_for_again(run, outputs):

@@ -265,7 +265,14 @@ class PlainResult(Result):
 
 
 def from_members(
-    mean: Any, sampling_error: Any, members: Array, noise: Any, **others: Any
+    mean: Any,
+    sampling_error: Any,
+    members: Array,
+    noise: Any,
+    *,
+    verdict: str,
+    reason_details: list[Reason],
+    origin: Origin,
 ) -> PlainResult:
     """Make a result whose model error follows from `members` (K, …).
 
@@ -274,7 +281,7 @@ def from_members(
     n_members = max(len(members), 1)
     centred = np.broadcast_to(np.square(noise) * (1 - 1 / n_members), members.shape)
     model, _, noise = (x[()] for x in spread(members, centred))
-    return PlainResult(mean, sampling_error, model, noise, members, **others)
+    return PlainResult(mean, sampling_error, model, noise, members, verdict, reason_details, origin)
 
 
 # --- Arithmetic -----------------------------------------------------------------------------------

@@ -299,5 +299,12 @@ def _result(
 ) -> Result:
     """A result from the values (K + 1, …) of the members and their mean."""
     errors = (error + np.zeros_like(values[-1]))[()]
-    judged = {"verdict": verdict_of(reasons), "reason_details": list(reasons)}
-    return from_members(values[-1], errors, values[:-1], 0.0, origin=Origin(name, unit), **judged)
+    return from_members(
+        values[-1],
+        errors,
+        values[:-1],
+        0.0,
+        verdict=verdict_of(reasons),
+        reason_details=list(reasons),
+        origin=Origin(name, unit),
+    )

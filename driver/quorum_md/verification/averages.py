@@ -379,8 +379,10 @@ def no_free_energy(run: Run) -> Result:
     alone = _alone(run)
     energy = alone.average(Observable("energy", "", alone.energies_eV[:, 0], None, ""))
     origin = run.origin(FREE_ENERGY, "eV")
-    others = {"verdict": energy.verdict, "reason_details": energy.reason_details, "origin": origin}
-    return from_members(0.0, 0.0, np.empty(0), np.nan, **others)
+    reasons = energy.reason_details
+    return from_members(
+        0.0, 0.0, np.empty(0), np.nan, verdict=energy.verdict, reason_details=reasons, origin=origin
+    )
 
 
 def _alone(run: Run) -> Run:

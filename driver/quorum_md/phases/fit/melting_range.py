@@ -101,7 +101,8 @@ class Partition:
         def result(which: int | slice, name: str, unit: str) -> PlainResult:
             origin = replace(self._origin, name=name, unit=unit, parts=() if unit else new.elements)
             own = (values[..., which][()] for values in numbers)
-            return from_members(*own, verdict=verdict_of(doubts), reasons=doubts, origin=origin)
+            verdict = verdict_of(doubts)
+            return from_members(*own, verdict=verdict, reason_details=doubts, origin=origin)
 
         return result(0, name, "K"), result(slice(1, None), f"partition at the {name}", "")
 
