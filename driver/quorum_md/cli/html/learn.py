@@ -12,10 +12,10 @@ from ...learning.averages.state.folder import Folder
 from ...learning.common.loop import model_of
 from ...phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
 from . import papers
-from .content import Page, Picture, Row, Sentence, Table, count, files_of, listed
+from .content import Page, Picture, Row, Sentence, Table, count, files_of, listed, text_of
 from .free_energies import evidence_of_diagram, methods_of_diagram
 from .results import dft_table, results_table
-from .training import files_of_training, inputs_of_training, methods_of_training
+from .training import files_of_training, methods_of_training
 from .verify import perturbation
 
 _CAPTION = (
@@ -34,7 +34,7 @@ def learn_page(file: LearnFile) -> Page:
         [],
         [Sentence("No committee has been fitted yet")],
         shortfalls=[] if folder.is_done else [folder.sentence()],
-        inputs=inputs_of_training(file),
+        inputs=text_of(file.path),
         files=files_of(file, [settings.structure.file, settings.transition.file]),
     )
     if not rounds.rounds:

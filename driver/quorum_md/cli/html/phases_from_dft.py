@@ -8,7 +8,7 @@ from ...learning.diagrams.input import make_start_file
 from ...learning.diagrams.loop import DiagramLoop
 from ...learning.diagrams.verified import VerifiedDiagram
 from ...verification.output import shifts_in_model_errors
-from .content import Page, Picture, Row, Sentence, Table, count, files_of
+from .content import Page, Picture, Row, Sentence, Table, count, files_of, text_of
 from .free_energies import evidence_of_diagram, members_of, methods_of_diagram
 from .phases import (
     describe_search,
@@ -22,7 +22,6 @@ from .phases import (
 from .training import (
     calculator_of,
     files_of_training,
-    inputs_of_training,
     methods_of_training,
     papers_on_calculator,
 )
@@ -79,7 +78,7 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
             *evidence_of_diagram(diagram),
         ],
         evidence_pictures=[picture_of_verification(verification)],
-        inputs=inputs_of_training(file),
+        inputs=text_of(file.path),
         files=[
             *files_of_training(file, loop.labels.labeller, model),
             *files_of(file, [x.file for x in file.settings.phases.values()]),

@@ -9,7 +9,7 @@ from ...learning.common.tables import make_reference
 from ...models.compiled import needs_kspace
 from ...models.dft.labeller import Labeller
 from . import papers
-from .content import Sentence, count, files_of, text_of
+from .content import Sentence, count, files_of
 
 
 def methods_of_training(
@@ -52,20 +52,11 @@ def calculator_of(file: InputFile[Any]) -> str:
     return make_reference(file).name
 
 
-def _script_of(file: InputFile[Any]) -> Path | None:
-    """The Python file of the calculator, if it has one."""
-    name = file.settings.dft.calculator.rpartition(":")[0]
-    return file.place(name) if name.endswith(".py") and file.place(name).is_file() else None
-
-
-def inputs_of_training(file: InputFile[Any]) -> dict[str, str]:
-    """The run file, and the Python file of its calculator, which says what "DFT" is."""
-    script = _script_of(file)
-    return text_of(file.path) | (text_of(str(script)) if script else {})
-
-
 def files_of_training(file: InputFile[Any], labeller: Labeller, model: Path) -> list[Path]:
-    """The committee, its data, and the files that hold the settings of DFT."""
+    """The committee, its data, and the files that hold the settings of DFT.
+
+    A report has only their checksums, as the script of a calculator may hold a password.
+    """
     settings = labeller.read_settings()
     names = [*settings.scripts, *settings.data, file.settings.dft.results]
     return [model, labeller.store.path, *files_of(file, names)]
