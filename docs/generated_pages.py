@@ -219,6 +219,10 @@ def reading_runs() -> str:
     for name, row in FIX_STYLES.items():
         for keyword, meaning in row.unsupported_keywords.items():
             fixes[f"{name} … {keyword}"] = Entry(Support.UNSUPPORTED, meaning)
+        if fault := row.fault:
+            where = f"{name} … {fault.keyword}" if fault.keyword else name
+            meaning = f"{fault.meaning}, before LAMMPS {fault.first_good}"
+            fixes[f"{where} (older releases)"] = Entry(Support.UNSUPPORTED, meaning)
     tables = {"Fixes of LAMMPS": fixes, "Fields of i-PI": FIELDS, "Actions of PLUMED": ACTIONS}
     text = READING_PAGE.read_text(encoding="utf-8").partition(TABLES_MARK)[0]
     return text + TABLES_MARK + "".join(tabulate_settings(*table) for table in tables.items())

@@ -84,6 +84,9 @@ def test_the_threads_that_pbs_sets_are_those_of_all_ranks(monkeypatch, tmp_path)
         ({"PMI_SIZE": "2", "OMP_NUM_THREADS": "3"}, "3"),
         ({"PMI_SIZE": "2", "OMP_NUM_THREADS": "2,1"}, "2,1"),
         ({"SLURM_STEP_NUM_TASKS": "2", "SLURM_CPUS_PER_TASK": "2"}, "2"),
+        ({"PMI_SIZE": "4", "SLURM_NTASKS": "4", "SLURM_CPUS_PER_TASK": "8"}, "8"),
+        ({"PMI_SIZE": "4", "SLURM_NTASKS": "1", "SLURM_CPUS_PER_TASK": "8"}, "2"),
+        ({"PMI_SIZE": "4", "SLURM_NTASKS": "1", "SLURM_CPUS_PER_TASK": "2"}, "1"),
     ],
 )
 def test_the_threads_of_ranks_that_the_user_starts(monkeypatch, variables, expected):

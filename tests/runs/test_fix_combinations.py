@@ -27,6 +27,9 @@ SWAP = "fix mc all atom/swap 10 1 5 300 types 1 2\n"
 SHAKE = "fix water all shake 1e-6 20 0 b 1\n"
 FIELD = "variable f atom -x\nvariable u atom x^2/2\n"
 HMC = f"{NVE}fix h all hmc 1 5 300 resample yes\n"
+PISTON = "fix p all press/langevin iso 0 0 1 temp 300 300 5"
+OLD, NEW = (f"LAMMPS ({x})\nunits metal\n" for x in ("30 Sep 2026 - Update 3", "30 Dec 2026"))
+TWO_RANKS = "  2 by 1 by 1 MPI processor grid\n"
 WALL = "fix w all wall/region ball harmonic 1 1 2\n"
 
 # for the name that --harmless takes: commands that are unsupported, and a sound variant
@@ -64,10 +67,24 @@ CASES = [
     ),
     ("npt/cauchy", NPT.replace("npt", "npt/cauchy"), ("/cauchy", "")),
     ("tgnvt/drude", NVT.replace("nvt", "tgnvt/drude"), ("tgnvt/drude", "nvt")),
+    ("press/langevin", f"{NEW}{NVT}{SHAKE}{PISTON}", (SHAKE, "")),
+    ("press/langevin", f"{OLD}{NVT}{PISTON}", (OLD, NEW)),
+    ("restrain", f"{NVT}fix r all restrain bond 1 2 9 9 2", ("fix md", "newton off\nfix md")),
+    ("restrain", f"{OLD}{TWO_RANKS}{NVT}fix r all restrain bond 1 2 9 9 2", (OLD, NEW)),
+    ("restrain", f"{TWO_RANKS}{NVT}fix r all restrain bond 1 2 9 9 2", ("2 by", "1 by")),
+    ("atom/swap", f"{NVT}{SWAP[:-1]} semi-grand yes", ("grand yes", "grand no")),
+    ("atom/swap", f"{TWO_RANKS}{NVT}{SWAP[:-1]} semi-grand yes", ("2 by", "1 by")),
+    ("isochoric", f"{NPT} isochoric z", ("isochoric z", "couple xyz mtk yes dilate all")),
+    ("kick", f"{NVE}{BATH[:-1]} kick yes", ("kick yes", "scale 1 2.0 zero no")),
     (
-        "press/langevin",
-        f"{NVT}{SHAKE}fix p all press/langevin iso 0 0 1 temp 300 300 5",
-        (SHAKE, ""),
+        "wall/lj93",
+        f"{NPT}\nfix w all wall/lj93 zlo 0 1 1 2\nfix_modify w virial no",
+        ("l no", "l yes"),
+    ),
+    (
+        "non_conservative",
+        f"pair_style metatomic pet.pt non_conservative on\n{NVT}",
+        ("conservative on", "conservative off"),
     ),
     ("spring/self", f"{NPT}\nfix s low spring/self 1", (NPT, NVT)),
     ("mdi/qm", f"{NPT}\nfix q all mdi/qm virial no", ("virial no", "virial yes")),
@@ -144,6 +161,44 @@ def test_a_bias_or_stress_that_changes_is_refused(tmp_path, commands, cure, word
     with pytest.raises(QuorumError, match=words):
         read(tmp_path, commands)
     assert read(tmp_path, commands.replace(*(cure or ("ramp(0,9)", "9")))).temperature_K == 300
+
+
+@pytest.mark.parametrize(
+    ("commands", "is_hot"),
+    [
+        ("fix m all momentum 10 linear 1 1 1 angular", True),
+        ("fix m all momentum 10 angular\ncompute_modify md_temp extra/dof 6", False),
+        ("fix m all momentum 10 linear 1 1 1", False),
+        ("boundary s s s\nvelocity all create 300 1 rot yes", True),
+        ("boundary s s s\nvelocity all create 300 1\nvelocity all zero angular", True),
+        ("boundary s s s\nvelocity all create 300 1", False),
+        ("boundary p p s\nvelocity all create 300 1 rot yes", False),
+    ],
+)
+def test_a_cluster_that_cannot_rotate_is_too_hot(tmp_path, commands, is_hot):
+    """The thermostat fills 36 degrees of freedom of 13 atoms, of which 33 move."""
+    log = like.write(tmp_path, "run 199\n", like.one(RUN, STEPS), thermostat=f"{NVT}{commands}\n")
+    assert not load_run(log, discard=0).sampling.unsupported  # 216 atoms hardly feel it
+    log.write_text(log.read_text().replace("216 atoms", "13 atoms"))
+    facts = [x.fact for x in load_run(log, discard=0).sampling.unsupported]
+    assert ["9 % too hot" in fact for fact in facts] == [True] * is_hot
+
+
+@pytest.mark.parametrize(
+    ("commands", "factor"),
+    [
+        ("compute m all msd\nvelocity all create 300 1\nrun 100", 2),
+        ("velocity all create 300 1\nrun 0\ncompute m all msd\nrun 100", 2),
+        ("velocity all create 300 1\nrun 100\ncompute m all msd", 1),
+        ("read_restart hot\ncompute m all msd\nvelocity all create 300 1", 1),
+    ],
+)
+def test_displacements_from_the_sites_show_half_of_the_heat(tmp_path, commands, factor):
+    plateau_A2 = np.random.default_rng(0).normal(0.1, 0.002, 200)
+    run = read(tmp_path, NVT + commands, like.columns(RUN) | {"c_m[4]": plateau_A2})
+    spacing_A = np.cbrt(run.table.column("Volume").values.mean() / run.n_atoms)
+    (motion,) = run.relaxation.motions
+    assert motion.amplitude2 == pytest.approx(factor * 0.1 / spacing_A**2, rel=0.02)
 
 
 def test_a_sheared_cell_has_no_pressure(tmp_path):

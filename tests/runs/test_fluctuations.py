@@ -15,7 +15,7 @@ from quorum_md.base.tables import Column, Table
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.columns import ColumnRoles
-from quorum_md.runs.lammps.script import ALIASES
+from quorum_md.runs.lammps.thermo_names import ALIASES
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.run import Bias, Run
 from run_tools import without_bias

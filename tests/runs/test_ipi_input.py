@@ -220,3 +220,19 @@ def test_systems_are_read_as_by_i_pi(tmp_path, monkeypatch, name):
             assert system.pressure_bar == pytest.approx(pressure, rel=4e-5)
         assert system.constant_volume == (moves[0].enstype == "nvt")
         assert not system.problem and not system.bias
+
+
+@pytest.mark.parametrize(
+    ("value", "levels", "is_named"),
+    [("True", "1", True), ("False", "1", False), ("True", "-1, 1", False), ("True", "0, 1", True)],
+)
+def test_direct_forces_need_the_correction_of_an_outer_step(tmp_path, value, levels, is_named):
+    path = tmp_path / "input.xml"
+    path.write_text(
+        f"""<simulation> <ffdirect name='ff'> <pes> metatomic </pes>
+        <parameters> {{model: pet.pt, non_conservative: {value}}} </parameters> </ffdirect>
+        <system> <forces> <force forcefield='ff'> <mts_weights> [{levels}] </mts_weights> </force>
+        </forces> </system> </simulation>"""
+    )
+    (system,) = read_ipi_input(path).systems
+    assert [x.name for x in system.sampling.unsupported] == ["non_conservative"] * is_named

@@ -113,3 +113,20 @@ def test_what_temper_leaves_out_of_an_exchange(tmp_path, fixes, command, verdict
     log = write_ladder(tmp_path, KELVINS, 200, fixes=fixes, command=command)
     reasons = load_runs(log, temperature_K=400)[0].reweight("PotEng").reason_details
     assert [x.level for x in reasons if x.kind == "wrong_ensemble"] == [verdict][: bool(verdict)]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words"),
+    [
+        ("5000 5000", "6000 6000", "has the pressure 6000, but .* has 5000"),
+        ("\nfix md", "\npair_style morse 5\nfix md", "has the potential `morse 5`"),
+    ],
+)
+def test_replicas_may_differ_only_in_temperature(tmp_path, old, new, words):
+    log = write_ladder(
+        tmp_path, KELVINS, 200, fixes=NPT, command="temper/npt 1000 10 {T} md 0 1 5000"
+    )
+    replica = log.with_name(f"{log.name}.1")
+    replica.write_text(replica.read_text().replace(old, new))
+    with pytest.raises(QuorumError, match=words):
+        load_runs(log, temperature_K=300)

@@ -21,7 +21,7 @@ from ..errors import QuorumError, few
 from ..observables import Trajectory
 from ..runs.columns import Observable
 from ..runs.dielectric import CONSTANT, TENSOR
-from ..runs.lammps.script import ALIASES
+from ..runs.lammps.thermo_names import ALIASES
 from ..runs.pool import check_pressure, pooled
 from ..runs.run import ALLOWED_KT, Run, name_function
 from ..units import BAR_GPA

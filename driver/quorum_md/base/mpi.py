@@ -121,9 +121,13 @@ def _hide_other_plugins() -> Iterator[None]:
 
 def limit_threads() -> None:
     """Keep a rank that the user has started to its own cores; call this before numpy is loaded."""
-    if count_started_ranks() > 1:
-        if n_cores := os.environ.get("SLURM_CPUS_PER_TASK"):
-            os.environ.setdefault("OMP_NUM_THREADS", n_cores)
+    if (n_ranks := count_started_ranks()) > 1:
+        n_cores = os.environ.get("SLURM_CPUS_PER_TASK", "")
+        n_tasks = os.environ.get("SLURM_NTASKS", "")
+        if n_cores.isdecimal():
+            # mpiexec may start several ranks within one task of Slurm
+            share = min(1.0, int(n_tasks) / n_ranks) if n_tasks.isdecimal() else 1.0
+            os.environ.setdefault("OMP_NUM_THREADS", str(max(1, int(share * int(n_cores)))))
         os.environ.update(choose_rank_threads())
 
 

@@ -20,7 +20,7 @@ from ..base.arrays import Array
 from ..base.unit_symbols import split_per, symbol
 from ..errors import QuorumError
 from ..observables import Axis
-from ..runs.lammps.script import ALIASES
+from ..runs.lammps.thermo_names import ALIASES
 from ..runs.momenta import ADVICE, FREE
 from ..runs.run import check_atoms
 from . import plain

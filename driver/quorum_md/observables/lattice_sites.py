@@ -117,7 +117,7 @@ class SiteFinder:
     def _fit(self, fractions: Array, box_A: Array, repeats: Array) -> tuple[Array, Array] | None:
         """Return the sites (N, 3) and refined `repeats`; None unless the atoms are near sites."""
         repeats = repeats.copy()
-        if _measure_strain(np.linalg.solve(box_A, repeats)) > _MOST_STRAIN:
+        if _measure_strain(np.linalg.inv(box_A) @ repeats) > _MOST_STRAIN:
             return None
         for n_left in reversed(range(_N_FITS if self._is_open.any() else 1)):
             points = fractions @ repeats

@@ -14,6 +14,7 @@ from itertools import permutations, product
 from typing import Annotated
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ..base.arrays import Array
 from ..base.checks import expect, one_of
@@ -101,6 +102,6 @@ def _list_star(vector: Array, primitive: Array) -> Array:
     return np.asarray(images[np.unique(phases.round(6), axis=0, return_index=True)[1]])
 
 
-def _are_whole(numbers: Array) -> Array:
+def _are_whole(numbers: Array) -> NDArray[np.bool_]:
     """Return whether all numbers along the last axis are whole."""
     return np.asarray((np.abs(numbers - np.rint(numbers)) < 0.01).all(axis=-1))

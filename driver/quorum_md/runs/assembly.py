@@ -101,8 +101,16 @@ def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
     usable = {name: x for name, x in displacements_A2.items() if 0 < np.ptp(x) < np.inf}
     if not (usable and run.relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
         return run
-    motions = tuple(motion_of(name, values, volume_A3) for name, values in usable.items())
+    motions = tuple(_judge_motion(run, name, values, volume_A3) for name, values in usable.items())
     return replace(run, relaxation=_with_motions(run.relaxation, motions, run))
+
+
+def _judge_motion(run: Run, name: str, displacements_A2: Array, volume_A3: float) -> Motion:
+    """Judge a column. From the sites, atoms are half as far in the square as from a hot frame."""
+    motion = motion_of(name, displacements_A2, volume_A3)
+    if Trait.DISPLACED_FROM_SITES in run.traits:
+        return motion._replace(amplitude2=2 * motion.amplitude2)
+    return motion
 
 
 def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
@@ -124,7 +132,7 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
     def motions_along(replica: int) -> tuple[Motion, ...]:
         own = run.replicas == replica
         columns = series(roles.displacements).items()
-        return tuple(motion_of(name, values[own], volume_A3) for name, values in columns)
+        return tuple(_judge_motion(run, name, values[own], volume_A3) for name, values in columns)
 
     if Trait.SWAPS in run.traits:
         rarest = run.swaps.turnover(run.steps, run.replicas) if run.swaps else UNCOUNTED

@@ -19,6 +19,9 @@ from .bias_energy import StatedBias
 from .plumed import TIMES_FS
 from .run import Run
 
+# killed runs and changes of the stride leave a few gaps, or lose a small part of the steps
+_MOST_GAPS = 4
+_MOST_LOST = 0.02
 _BIAS = ("bias", "rbias")
 _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
@@ -76,8 +79,21 @@ def common_rows(
             f"{table.path}: column time is not a multiple of the time step of {timestep_fs:g} fs; "
             "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
         )
+    _refuse_chosen_rows(table.path, clock)
     least = max(2, (min(len(steps), len(clock)) + 1) // 2)
     return tables.match_steps(("the run", steps), (table.path, clock), least=least)
+
+
+def _refuse_chosen_rows(path: str, steps: Integers) -> None:
+    """Raise `QuorumError` if rows are often missing, since they may be chosen by their values."""
+    lost = np.maximum(np.diff(steps, n=2), 0)  # steps by which an interval exceeds the one before
+    n_gaps = np.count_nonzero(lost)
+    if n_gaps > _MOST_GAPS and lost.sum() > _MOST_LOST * np.ptp(steps):
+        raise QuorumError(
+            f"{path}: has {n_gaps} gaps between its rows, the first after step "
+            f"{steps[1 + np.flatnonzero(lost)[0]]}, expected a row at every stride; print the bias "
+            "outside of UPDATE_IF, and keep all rows"
+        )
 
 
 def own_timestep_fs(run: Run) -> float | None:

@@ -34,6 +34,7 @@ class Trait(StrEnum):
     INTEGRATED_TWICE = auto()  # LAMMPS has warned that several fixes move the same atoms
     NO_ENERGY = auto()  # the potential energy was not printed, and zeros stand for it
     SEVERAL_TYPES = auto()  # of atoms
+    DISPLACED_FROM_SITES = auto()  # columns of displacements count from before the first vibration
     # of the trajectory that is used
     ONE_BEAD = auto()  # of several
     CENTROIDS = auto()  # of ring polymers with several beads

@@ -42,8 +42,9 @@ from .lammps.columns import traits_of
 from .lammps.fixes import add_bias_units, describe_sampling
 from .lammps.held_atoms import add_held_atoms, add_momenta
 from .lammps.log import read_script_of_state
-from .lammps.script import ALIASES, Script
+from .lammps.script import Script
 from .lammps.swaps import count_swaps, find_swapping
+from .lammps.thermo_names import ALIASES
 from .momenta import Momenta
 from .run import Run
 from .sampling import Sampling

@@ -47,3 +47,11 @@ class Unsupported(NamedTuple):
             f"{self.fact}, so the run may sample another ensemble",
             f"{self.remedy}, or give --harmless {self.name} if you know that it does not",
         )
+
+
+# an option of metatomic models, in LAMMPS and in i-PI
+DIRECT_FORCES = Unsupported(
+    "non_conservative",
+    "the forces of `non_conservative` are not the gradient of the energy",
+    "use them only within a multiple time step",
+)

@@ -20,7 +20,7 @@ from ...errors import QuorumError
 from ...models.dft.inputs import bare
 from ...observables import MOVING, RECIPES, compute
 from ...observables.unit_cell import UNITS
-from ...runs.lammps.script import ALIASES
+from ...runs.lammps.thermo_names import ALIASES
 from ...structures.write import write_frames
 from .input import MELTING_POINT, MIXING_ENTHALPY, TRANSITION, LearnFile, StructureTable
 

@@ -19,7 +19,7 @@ from ...errors import QuorumError
 from ...units import ATOMIC_TIME_FS, IPI_UNITS, ipi_unit
 from ..conditions import Trait, broken_conditions
 from ..sampling import EDGES, Sampling
-from ..support import Unsupported
+from ..support import DIRECT_FORCES, Unsupported
 from .fields import find_unsupported
 
 # motions that sample an ensemble, or take its frames from elsewhere
@@ -265,10 +265,24 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         frozenset(traits),
         _n_held(motions),
         tuple(dict.fromkeys(swapping)),
-        _describe_sampling(element, modes, dynamics),
+        _describe_sampling(element, modes, dynamics).add_unsupported(
+            _find_direct_forces(element, force_fields)
+        ),
         "atomswap" in modes,
         any("gle" in x.get("mode", "") for part in dynamics for x in part.iter("thermostat")),
     )
+
+
+def _find_direct_forces(system: Element, force_fields: dict[str, Element]) -> list[Unsupported]:
+    """Find forces that are no gradient, unless the outer level of a time step takes them off."""
+    total = 0.0
+    for force in system.findall("forces/force"):
+        field = force_fields.get(force.get("forcefield", ""), Element(""))
+        parameters = read_own_text(last(field, "parameters"))
+        if re.search(r"""\bnon_conservative\s*[:=]\s*["']?(true|1)\b""", parameters, re.IGNORECASE):
+            levels = read_numbers(last(force, "mts_weights")) or [1.0]
+            total += tables.number(force.get("weight", "1")) * sum(levels)
+    return [DIRECT_FORCES] if abs(total) > 1e-9 else []
 
 
 def _describe_sampling(system: Element, modes: list[str], dynamics: list[Element]) -> Sampling:

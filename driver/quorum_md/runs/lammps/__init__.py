@@ -36,10 +36,11 @@ from .members import (
     potential_energy,
     with_members,
 )
-from .script import ALIASES, DRIVING, Script, number_of, unit_of
+from .script import Script, number_of
 from .selection import LostColumns, select, table_groups
 from .swaps import list_swaps, mark_cycles, with_swaps, with_swaps_in_turn
 from .temper import Ladders, judge_exchanges
+from .thermo_names import ALIASES, DRIVING, unit_of
 
 
 def load_run(

@@ -10,7 +10,8 @@ from ..columns import ColumnRoles, is_one_of
 from ..conditions import Trait
 from .fix_styles import Role, list_styles
 from .fixes import shares_kicks
-from .script import ALIASES, Fix, Script, Words, number_of, vocabulary
+from .script import Fix, Script, Words, number_of
+from .thermo_names import ALIASES, vocabulary
 
 # --------------------------------------------------------------------------------------------------
 # Find columns of a LAMMPS log whose values depend on earlier steps, or change their meaning.
@@ -157,6 +158,10 @@ def traits_of(script: Script) -> frozenset[Trait]:
         Trait.OPEN_BOUNDARY: script.is_open,
         Trait.SWAPS: any(fix.style in SWAP_STYLES for fix in fixes),
         Trait.SEVERAL_TYPES: script.n_types != 1,
+        Trait.DISPLACED_FROM_SITES: any(
+            words[0] == "msd" and name in script.computes_of_start
+            for name, words in script.computes.items()
+        ),
     }
     return frozenset(trait for trait in found if found[trait])
 

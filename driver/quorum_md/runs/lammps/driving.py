@@ -15,7 +15,7 @@ from ..members import ONE_DRIVES
 from ..run import ALLOWED_KT, Run, rms
 from .log import ThermoTable
 from .members import fixes_in_energy, is_ours, last_digit_eV, shares
-from .script import DRIVING
+from .thermo_names import DRIVING
 
 
 def with_driving_potential(

@@ -38,6 +38,16 @@ class Role(Flag):
 AFTER_TEMP = -1  # `FixStyle.temperature` of the styles that have it after the keyword temp
 
 
+class Fault(NamedTuple):
+    """A fault of LAMMPS in a style, which later releases have corrected."""
+
+    first_good: str  # release, as the head of a log names it
+    meaning: str  # a predicate for messages and the manual
+    remedy: str  # besides an update
+    needs_ranks: bool = False  # it occurs only on several ranks
+    keyword: str = ""  # it occurs only if this keyword is on
+
+
 class FixStyle(NamedTuple):
     """A row of the table. Places count the arguments behind the style, from 0."""
 
@@ -49,6 +59,9 @@ class FixStyle(NamedTuple):
     damping: int | None = None  # place of the only damping time
     # keywords that make it unsupported unless their value is 0 or no, each with its meaning
     unsupported_keywords: Mapping[str, str] = MappingProxyType({})
+    # all keywords that were examined, if releases add some that change the ensemble
+    keywords: frozenset[str] = frozenset()
+    fault: Fault | None = None
 
 
 def _understood(meaning: str, roles: Role = Role.NONE, **places: int) -> FixStyle:
@@ -95,18 +108,34 @@ _SWAP = _understood("swaps atoms", Role.MONTE_CARLO | Role.SWAPS, temperature=3)
 _BIAS = _understood("is a bias", Role.ENERGY | Role.BIAS)
 _TERM = _understood("is part of the force field", Role.ENERGY | Role.IN_ENERGY | Role.ISOLATED)
 _OBSERVER = _harmless("only measures or writes")
+_NOSE_HOOVER_KEYWORDS = frozenset(
+    "temp iso aniso tri x y z xy xz yz couple tchain pchain mtk tloop ploop nreset drag ptemp "
+    "dilate scalexy scaleyz scalexz flip fixedpoint update disc ext".split()
+)
+_LANGEVIN_KEYWORDS = frozenset("angmom gjf omega scale tally zero".split())
+_PISTON_FAULT = Fault("30 Dec 2026", "has a wrong friction and noise on its piston", "take fix nph")
+_RESTRAINT_FAULT = Fault(
+    "30 Dec 2026", "loses its force on atoms of other ranks", "run on one rank", needs_ranks=True
+)
+_SEMI_GRAND_FAULT = Fault(
+    "30 Sep 2026 - Update 2",
+    "draws the same random numbers on all ranks",
+    "run on one rank",
+    needs_ranks=True,
+    keyword="semi-grand",
+)
 _TWO_TEMPERATURES = "keeps cores and shells at two temperatures"
 _PATH_INTEGRAL = "is a path integral, whose beads are in other logs"
 
 _ROWS: dict[str, FixStyle] = {
     # integrators, thermostats and barostats
     "nve nve/eff": _NVE,
-    "nvt nvt/eff": _NVT,
-    "npt npt/eff": _NPT,
+    "nvt nvt/eff": _NVT._replace(keywords=_NOSE_HOOVER_KEYWORDS),
+    "npt npt/eff": _NPT._replace(keywords=_NOSE_HOOVER_KEYWORDS),
     "npt/cauchy": _withdraw(_NPT, "steers its stress, which changes the fluctuations of the cell"),
     "tgnvt/drude": _withdraw(_NVT, _TWO_TEMPERATURES),
     "tgnpt/drude": _withdraw(_NPT, _TWO_TEMPERATURES),
-    "nph nph/eff": _NPH,
+    "nph nph/eff": _NPH._replace(keywords=_NOSE_HOOVER_KEYWORDS),
     "nve/sphere nve/asphere nve/body nve/line nve/tri nve/dot nve/bpm/sphere": _add_roles(
         _NVE, Role.SHAPED
     ),
@@ -118,7 +147,8 @@ _ROWS: dict[str, FixStyle] = {
     "rigid/npt rigid/npt/small": _add_roles(_NPT, Role.CONSTRAINT),
     "rigid/nph rigid/nph/small": _add_roles(_NPH, Role.CONSTRAINT),
     "temp/csvr": _BATH,
-    "langevin langevin/eff temp/csld": _LANGEVIN,
+    "langevin langevin/eff": _LANGEVIN._replace(keywords=_LANGEVIN_KEYWORDS),
+    "temp/csld": _LANGEVIN,
     "gjf baoab": _MOVING_LANGEVIN,
     "gld": _MOVING_LANGEVIN._replace(damping=None),
     "ffl": _MOVING_LANGEVIN._replace(temperature=1, damping=0),
@@ -126,9 +156,11 @@ _ROWS: dict[str, FixStyle] = {
         _MOVING_LANGEVIN._replace(temperature=1, damping=None),
         noneq="gives modes temperatures of their own",
     ),
-    "press/langevin": _understood("is a barostat", Role.BAROSTAT, temperature=AFTER_TEMP),
+    "press/langevin": _understood("is a barostat", Role.BAROSTAT, temperature=AFTER_TEMP)._replace(
+        fault=_PISTON_FAULT
+    ),
     # Monte Carlo
-    "atom/swap": _SWAP._replace(seed=2),
+    "atom/swap": _SWAP._replace(seed=2, fault=_SEMI_GRAND_FAULT),
     "quorum/swap": _SWAP,  # it counts the trials of each seed, so that fixes may share one
     "mol/swap": _SWAP._replace(temperature=5, seed=4),
     "sgcmc": _add_roles(_SWAP, Role.BIAS)._replace(temperature=2),
@@ -141,8 +173,9 @@ _ROWS: dict[str, FixStyle] = {
     "setforce freeze lineforce planeforce": _understood("holds atoms", Role.ISOLATED),
     # potentials
     "addforce colvars efield efield/lepton efield/tip4p gravity indent orient/bcc orient/eco "
-    "orient/fcc restrain rhok spring wall/colloid wall/ees wall/harmonic wall/lepton wall/lj1043 "
+    "orient/fcc rhok spring wall/colloid wall/ees wall/harmonic wall/lepton wall/lj1043 "
     "wall/lj126 wall/lj93 wall/morse wall/region wall/region/ees wall/table": _BIAS,
+    "restrain": _BIAS._replace(fault=_RESTRAINT_FAULT),
     "spring/self spring/chunk": _add_roles(_BIAS, Role.ANCHORED),
     "external plumed quorum/bias": _add_roles(_BIAS, Role.IN_ENERGY),
     "spring/rg": _understood("is a bias", Role.BIAS | Role.ANCHORED),

@@ -16,9 +16,10 @@ from ..bias import STYLES, Bias, Source
 from ..plumed import PlumedFacts, read_facts
 from ..run import Run
 from ..sampling import EDGES, Sampling
-from ..support import Support, Unsupported
+from ..support import DIRECT_FORCES, UNKNOWN, Support, Unsupported
 from .fix_styles import Role
-from .held_atoms import find_held_axes, has_held_atoms, is_integrated
+from .held_atoms import find_held_axes, has_held_atoms, is_integrated, measure_heating_by_rotation
+from .releases import is_older
 from .script import HARD_WALL, ON, Fix, Script, moving_edges, number_of
 
 # --------------------------------------------------------------------------------------------------
@@ -120,6 +121,7 @@ def _describe_hard_wall(fix: Fix, script: Script) -> Bias:
 
 _FORCE_FIELDS = ("addforce", "efield", "efield/tip4p")  # they begin with three components
 _WITH_SELF_ENERGY = re.compile(r"reax|comb|streitz|ctip")  # pair styles for variable charges
+_KEYWORD = re.compile(r"(?!v_)[a-z][a-z_/]*")
 _FACE = re.compile(r"([xyz])(lo|hi)")
 
 
@@ -127,9 +129,9 @@ def find_unsupported(
     script: Script, steps: Sequence[int] | Integers, columns: Sequence[str]
 ) -> tuple[Unsupported, ...]:
     """Return the unsupported settings of a run, given its steps and the names of its columns."""
-    found: list[Unsupported] = []
+    found = [*_check_pair_style(script)]
     for fix in script.fixes.values():
-        found += _check_table(fix, script)
+        found += [*_check_table(fix, script), *_check_release(fix, script)]
         if fix.has_role(Role.THERMOSTAT):
             found += _check_thermostat(fix, script)
         if fix.has_role(Role.BAROSTAT):
@@ -161,6 +163,25 @@ def _is_later(fix: Fix, other: Fix, script: Script) -> bool:
     return order.index(fix.identity) > order.index(other.identity)
 
 
+def _check_pair_style(script: Script) -> Iterator[Unsupported]:
+    """Find direct forces of a model. They may be sound as one part of a hybrid style."""
+    style, *args = script.pair_style or ("",)
+    if style.startswith("metatomic") and dict(pairwise(args)).get(DIRECT_FORCES.name) in ON:
+        yield DIRECT_FORCES
+
+
+def _check_release(fix: Fix, script: Script) -> Iterator[Unsupported]:
+    """Find a fault of the release of LAMMPS that affects a fix."""
+    fault = fix.row.fault
+    if fault is None or not is_older(script.release, fault.first_good):
+        return
+    is_shared = script.n_ranks > 1 and (script.shares_bonds or fix.style != "restrain")
+    is_on = not fault.keyword or dict(pairwise(fix.args)).get(fault.keyword) in ON
+    if is_on and (is_shared or not fault.needs_ranks):
+        predicate = f"{fault.meaning} in LAMMPS before {fault.first_good}"
+        yield _report(fix, predicate, f"update LAMMPS, {fault.remedy}")
+
+
 def _check_table(fix: Fix, script: Script) -> Iterator[Unsupported]:
     """Find the style of a fix if it is unsupported, and its unsupported keywords."""
     if fix.row.support is Support.UNSUPPORTED:
@@ -169,6 +190,12 @@ def _check_table(fix: Fix, script: Script) -> Iterator[Unsupported]:
         meaning = fix.row.unsupported_keywords.get(keyword)
         if meaning and value != "no" and number_of(value, script.variables) != 0:
             yield Unsupported(keyword, f"`{keyword}` of {fix.name} {meaning}")
+    known = fix.row.keywords
+    # a word is a value only behind a keyword
+    for before, word in pairwise(("", *fix.args)) if known else ():
+        if known.isdisjoint((before, word)) and _KEYWORD.fullmatch(word):
+            yield Unsupported(word, f"`{word}` of {fix.name} {UNKNOWN.meaning}")
+            break
 
 
 def _varies_by_atom(word: str, script: Script) -> bool:
@@ -180,6 +207,10 @@ def _check_thermostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
         yield _report(fix, "gives each atom a temperature of its own", "give it one temperature")
     if script.computes.get(script.thermometers.get(fix.identity, ""), ("",))[0] == "temp/ramp":
         yield _report(fix, "keeps up the flow of a compute temp/ramp", "take compute temp")
+    if excess := measure_heating_by_rotation(fix, script):
+        compute = script.thermometers.get(fix.identity, f"{fix.identity}_temp")
+        predicate = f"counts the rotation that is stopped, and is {100 * excess:.0f} % too hot"
+        yield _report(fix, predicate, f"add `compute_modify {compute} extra/dof 6`")
     for other in _list_fixes(script, Role.CONSTRAINT) if fix.style == "gle" else ():
         if other.style != "enforce2d":
             yield _report(fix, f"ignores the constraints of {other.name}", "take fix langevin")
@@ -205,6 +236,9 @@ def _check_barostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
         options = dict(pairwise(other.args))
         if other.style in ("spring/self", "spring/chunk"):
             yield _report(other, f"has anchors whose forces {fix.name} ignores", "keep the volume")
+        elif other.adds_energy and not other.has_virial:
+            remedy = f"write `fix_modify {other.identity} virial yes`"
+            yield _report(other, f"gives {fix.name} no virial", remedy)
         elif other.style.startswith("mdi/") and other.in_energy:
             if options.get("virial") not in ON:
                 yield _report(other, f"gives {fix.name} no virial", "add `virial yes`")

@@ -9,7 +9,8 @@ from functools import lru_cache
 from itertools import product
 
 from ...base.lammps_words import words_of
-from .script import ALIASES, Words
+from .script import Words
+from .thermo_names import ALIASES
 
 _STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume changes
     "one": "step temp epair emol etotal press",

@@ -20,7 +20,8 @@ from ..conditions import Trait
 from ..momenta import FREE, UNKNOWN, Momenta, measure_momenta
 from ..run import Run
 from .fix_styles import UNKNOWN_STYLE, Role
-from .script import DRIVING, Fix, Script, number_of
+from .script import Fix, Script, number_of
+from .thermo_names import DRIVING
 
 _GLOBAL_THERMOSTAT = re.compile(r"(nvt|npt)(/cauchy)?$|temp/csvr")
 _HOTTER_DOUBTFUL = 1.01
@@ -69,6 +70,28 @@ def judge_thermostats(script: Script) -> list[Reason]:
             reason = Reason(Kind.WRONG_ENSEMBLE, fact, advice)
             reasons.append(reason.but(level="invalid") if ratio > _HOTTER_INVALID else reason)
     return reasons
+
+
+def measure_heating_by_rotation(fix: Fix, script: Script) -> float:
+    """Return the fraction by which a thermostat overheats atoms that cannot rotate as a whole.
+
+    It is 0 if they can, or if the fraction is small. A global thermostat only scales the angular
+    momentum, so that of a free cluster stays 0.
+    """
+    fixes = script.fixes.values()
+    has_torque = any(x.is_bias or x.has_role(Role.FRICTION) for x in fixes)
+    stays_at_rest = script.is_isolated and script.lacks_rotation and not has_torque
+    is_stopped = any(x.style == "momentum" and "angular" in x.args for x in fixes)
+    if not (_GLOBAL_THERMOSTAT.match(fix.style) and (stays_at_rest or is_stopped)):
+        return 0.0
+    if fix.group != "all" or has_held_atoms(script):
+        return 0.0
+    n_degrees = 3 * script.groups.bound([script.groups.sets["all"]])[1]
+    compute = script.thermometers.get(fix.identity, f"{fix.identity}_temp")
+    if not 6 < n_degrees < math.inf or script.computes.get(compute, ("",))[0] == "temp/rotate":
+        return 0.0
+    ratio = (n_degrees - script.extra_dof.get(compute, 3)) / (n_degrees - 6)
+    return ratio - 1 if ratio > _HOTTER_DOUBTFUL else 0.0
 
 
 def has_held_atoms(script: Script) -> bool:

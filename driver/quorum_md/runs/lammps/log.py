@@ -28,6 +28,7 @@ from ..run import most_common_stride
 from .fixes import read_plumed_fixes
 from .groups import SIZE, SIZE_LINE
 from .headings import Headings
+from .releases import read_release_or_ranks
 from .script import (
     AFTER_MOVES,
     CHARGES,
@@ -83,7 +84,8 @@ def counted_steps(
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
-    "reset_timestep log boundary dump dump_modify undump shell compute_modify region".split()
+    "reset_timestep log boundary dump dump_modify undump shell compute_modify region "
+    "newton".split()
 ).union(SYSTEM, FORCE_FIELD)
 # commands that write a table
 RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
@@ -111,7 +113,8 @@ class ThermoTable:
     path: str
     line: int  # line of the header
     command: str  # command that wrote it, "run", "minimize", …; "" if it is not echoed
-    # commands since the last table; also ("LAMMPS",) for a start, and (`MODEL`, digest, name)
+    # commands since the last table; also ("LAMMPS",) for a start, (`MODEL`, digest, name), and
+    # the entries of `read_release_or_ranks`
     commands: tuple[Words, ...]
     names: tuple[str, ...]  # names of the columns, as in the header
     values: Array  # (n, m)
@@ -214,7 +217,9 @@ def read_script_of_state(path: PathLike) -> Script:
             n_starts_left -= bool(_FIRST_CHECKPOINT.search(line))
         if words[1:2] == ("style:",):  # the report on a fix in a restart file is no command
             continue
-        if match := SIZE_LINE.match(line):
+        if entries := read_release_or_ranks(line):
+            script = after(script, entries[0], seen_table=False)
+        elif match := SIZE_LINE.match(line):
             script = after(script, (SIZE, *match.groups()), seen_table=False)
         elif script.continues and (match := _ATOMS.match(line)):
             script = replace(script, groups=script.groups.with_size("all", int(match[1])))
@@ -337,7 +342,7 @@ class _Reader:
         if "LAMMPS (" in line and _START.match(line):
             self._close()
             self._clear()
-            self.commands.append(("LAMMPS",))
+            self.commands += [("LAMMPS",), *read_release_or_ranks(line)]
         elif AFTER_MOVES in line:
             self.commands.append((AFTER_MOVES,))
         elif CHARGES in line:
@@ -354,7 +359,12 @@ class _Reader:
             return
         elif match := _LOOP.match(line):
             self.n_atoms, self.setup_line = int(match[2]), self.setup_line or place
+            if self.table is not None:  # a log that `log` has begun names its ranks only here
+                commands = (*read_release_or_ranks(line), *self.table.commands)
+                self.table = replace(self.table, commands=commands)
             self._close(n_steps=int(match[1]))
+        elif "processor grid" in line:
+            self.commands += read_release_or_ranks(line)
         elif match := _ATOMS.match(line):
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
         elif match := SIZE_LINE.match(line):

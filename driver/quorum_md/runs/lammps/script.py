@@ -14,11 +14,10 @@ from typing import Any
 from ...base.reasons import Kind, Reason
 from ...base.tables import number
 from ...units import LAMMPS_UNITS, LammpsUnits
-from ..columns import ColumnRoles
 from ..members import STATEMENT
-from ..run import REPLICA
 from .fix_styles import AFTER_TEMP, FIX_STYLES, UNKNOWN_STYLE, FixStyle, Role, list_styles
 from .groups import SIZE, Groups
+from .releases import RANKS, RELEASE
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
@@ -72,6 +71,7 @@ class Fix:
     args: Words
     in_energy: bool = False  # its energy is part of PotEng
     group: str = "all"
+    has_virial: bool = True  # False after `fix_modify … virial no`
 
     @property
     def name(self) -> str:
@@ -170,6 +170,14 @@ class Script:
     atom_variables: frozenset[str] = frozenset()  # those of `variables` with a value for each atom
     velocities: dict[str, Words] = field(default_factory=dict)  # of `velocity … set`, by group
     cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) with which a state of `quorum remd` began
+    release: str = ""  # of LAMMPS, "22 Jul 2025 - Update 4"; "" if the log does not state it
+    n_ranks: int = 1
+    shares_bonds: bool = True  # `newton on`: only one rank computes the force of a bond
+    is_isolated: bool = False  # no direction is periodic
+    lacks_rotation: bool = False  # `velocity` has set the angular momentum of all atoms to 0
+    has_run: bool = False  # the atoms may have moved: a `run` of some steps, or `read_restart`
+    has_new_velocities: bool = False  # by `velocity … create`, as for atoms on their sites
+    computes_of_start: frozenset[str] = frozenset()  # those that such atoms had before they moved
 
     @property
     def factors(self) -> LammpsUnits:
@@ -318,6 +326,10 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     if words[0] == "LAMMPS":
         s = replace(s, follows_moves=False)
         return replace(another_process(s), models={}, member_scale=1.0, member_kind="")
+    if words[0] == RELEASE:
+        return replace(s, release=words[1])
+    if words[0] == RANKS:
+        return replace(s, n_ranks=int(words[1]))
     if words[0] == MODEL:
         return replace(s, models={**s.models, words[1]: words[2]})
     if words[0] == CHARGES:
@@ -331,7 +343,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     if words[0] == SIZE:
         return replace(s, groups=s.groups.follow(words))
     s = _with_box(replace(s, echoed=True, groups=s.groups.follow(words)), words)
-    s = _with_drives(_with_thermometers(s, words), words)
+    s = _with_start(_with_drives(_with_thermometers(s, words), words), words)
     match words:
         case ["clear", *_]:
             s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
@@ -383,9 +395,38 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             return replace(s, variables=s.variables | variable)
         case ["variable", name, "delete"]:
             return replace(s, variables=_without(s.variables, f"v_{name}"))
-        case ["fix_modify", name, *args] if name in s.fixes and "energy" in args[:-1]:
-            fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in ON)
-            return replace(s, fixes={**s.fixes, name: fix})
+        case ["fix_modify", name, *args] if name in s.fixes:
+            return replace(s, fixes={**s.fixes, name: _modify(s.fixes[name], args)})
+        case ["newton", *flags] if flags:
+            return replace(s, shares_bonds=flags[-1] in ON)
+    return s
+
+
+def _modify(fix: Fix, args: list[str]) -> Fix:
+    """Return a fix after the arguments of `fix_modify`."""
+    options = dict(pairwise(args))
+    if "energy" in options:
+        fix = replace(fix, in_energy=options["energy"] in ON)
+    return replace(fix, has_virial=options["virial"] in ON) if "virial" in options else fix
+
+
+def _with_start(s: Script, words: Words) -> Script:
+    """Settings with what a command says on the velocities and positions before the dynamics."""
+    match words:
+        case ["velocity", group, "create", *args]:
+            lacks_rotation = group == "all" and dict(pairwise(args)).get("rot") in ON
+            return replace(s, has_new_velocities=True, lacks_rotation=lacks_rotation)
+        case ["velocity", "all", "zero", "angular", *_]:
+            return replace(s, lacks_rotation=True)
+        case ["compute", name, *_]:
+            return replace(s, computes_of_start=s.computes_of_start - {name})
+        case ["run", steps, *_] if steps != "0" and not s.has_run:
+            computes = frozenset(s.computes if s.has_new_velocities else ())
+            return replace(s, has_run=True, computes_of_start=computes)
+        case ["read_restart" | "read_dump", *_]:
+            return replace(s, has_run=True)
+        case ["create_box" | "read_data", *_]:
+            return replace(s, has_run=False, has_new_velocities=False)
     return s
 
 
@@ -436,10 +477,11 @@ def _with_drives(s: Script, words: Words) -> Script:
 def _with_box(s: Script, words: Words) -> Script:
     """Settings with the boundaries and the number of atom types that a command states."""
     if words[0] in ("boundary", "change_box") and "boundary" in words:
-        return replace(s, is_open={*words[words.index("boundary") + 1 :][:3]} != {"p"})
+        kinds = {*words[words.index("boundary") + 1 :][:3]}
+        return replace(s, is_open=kinds != {"p"}, is_isolated="p" not in kinds)
     if words[0] in ("create_box", "mass") and "".join(words[1:2]).isdecimal():
         return replace(s, n_types=max(s.n_types, int(words[1])))
-    return replace(s, is_open=False, n_types=0) if words[0] == "clear" else s
+    return replace(s, is_open=False, is_isolated=False, n_types=0) if words[0] == "clear" else s
 
 
 def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
@@ -515,94 +557,3 @@ def swapped_types(fix: Fix, script: Script) -> Words:
         return fix.args[2:4]
     n_types = min(max(script.n_types, len(names_of_types(script))), _MOST_TYPES)
     return values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))
-
-
-# --- Columns of thermo output ---------------------------------------------------------------------
-
-DRIVING = "PotEng"
-_TERMS = "E_mol E_coul E_long E_bond E_angle E_dihed E_impro E_tail".split()
-_ENERGIES = (*_TERMS, *"PotEng KinEng TotEng E_pair E_vdwl Enthalpy Ecouple Econserve".split())
-_PRESSURES = tuple("Press Pxx Pyy Pzz Pxy Pxz Pyz".split())
-_LENGTHS = "Lx Ly Lz Xlo Xhi Ylo Yhi Zlo Zhi Xy Xz Yz Xlat Ylat Zlat Cella Cellb Cellc".split()
-_POSITIONS = (*_LENGTHS, *_TERMS, *"CellAlpha CellBeta CellGamma Volume Density".split())
-_CLOCKS = tuple(
-    "Step Elapsed Elaplong Dt Time CPU T/CPU S/CPU CPULeft Part TimeoutLeft Atoms Bonds Nbuild "
-    "Ndanger".split()
-)
-# field of `ColumnRoles` for a compute, by the first part of its style
-_DEPEND = {
-    **dict.fromkeys(("temp", "ke"), "momenta"),
-    **dict.fromkeys(("pressure", "stress", "heat"), "forces"),
-    **dict.fromkeys(
-        "adf angle bond com count dihedral gyration improper msd rdf saed xrd".split(), "positions"
-    ),
-}
-# length of the vector with which a fix counts its moves
-COUNTERS = {"quorum/swap": 7, "atom/swap": 2, "sgcmc": 2, "gcmc": 8}
-# keywords of thermo_style, and names of i-PI, for the columns
-ALIASES = {
-    **{word.lower(): word for word in (*_PRESSURES, *_POSITIONS, *_CLOCKS, "Temp", "Enthalpy")},
-    **{"pe": "PotEng", "ke": "KinEng", "etotal": "TotEng", "vol": "Volume", "epair": "E_pair"},
-    **{word.lower().replace("_", ""): word for word in (*_TERMS, "E_vdwl")},
-    **{"tpcpu": "T/CPU", "spcpu": "S/CPU", "cpuremain": "CPULeft", "timeremain": "TimeoutLeft"},
-    **{word: word.title() for word in "ecouple econserve angles fmax fnorm".split()},
-    **{"eimp": "E_impro", "dihedrals": "Diheds", "impropers": "Impros"},
-    **{"potential": "PotEng", "volume": "Volume", "pressure": "Press", "temperature": "Temp"},
-}
-
-
-def unit_of(name: str, script: Script) -> str:
-    """Unit of a column; "" if it is not known."""
-    system, base = script.factors, name.split("[")[0]
-    if base == script.members or name in script.member_columns:
-        return system.energy
-    if name[:2] == "f_":
-        fix = script.fixes.get(name[2:])
-        return system.energy if fix and fix.adds_energy else ""
-    if name[:2] == "c_":
-        style = script.all_computes.get(base[2:], ("",))[0].split("/")[0]
-        name = "ke" if style == "temp" and name != base else style  # its vector holds energies
-    units = {"Volume": "angstrom3", "Density": "g/cm3", "Time": system.time}
-    units |= dict.fromkeys(("Temp", "temp"), "kelvin") | dict.fromkeys(_LENGTHS, "angstrom")
-    units |= dict.fromkeys((*_PRESSURES, "pressure"), system.pressure)
-    units |= dict.fromkeys((*_ENERGIES, "pe", "ke", "pair"), system.energy)
-    return units.get(name, "")
-
-
-def vocabulary(script: Script) -> ColumnRoles:
-    """Sort the columns of a log by their meaning; those of computes and fixes by their styles."""
-    lists = {
-        "positions": [*_POSITIONS],
-        "with_driving": ["TotEng", "Enthalpy", "Econserve", DRIVING],
-        "momenta": ["Temp", "KinEng", "TotEng", "Enthalpy", "Econserve", *_PRESSURES],
-        "forces": [*_PRESSURES, "Fmax", "Fnorm", "Enthalpy"],
-        "with_members": [script.members] if script.members else [],
-        "no_observable": [REPLICA, *_CLOCKS, "Ecouple", "Econserve"],
-    }
-    # the energy of `fix external` is not part of E_pair
-    own = "positions" if script.is_external(script.members) else "with_members"
-    lists[own] += ["E_pair", "E_vdwl"]
-    for name, (style, *args) in script.all_computes.items():
-        kind = _DEPEND.get(style.split("/")[0])
-        if style == "pair" and not " ".join(args).startswith("quorum"):
-            kind = "positions"
-        if kind:
-            lists[kind].append(f"c_{name}")
-        if style == "pressure" and args[:1] != ["NULL"]:
-            lists["momenta"].append(f"c_{name}")
-    for name, fix in script.fixes.items():
-        n_counters = COUNTERS.get(fix.style, 0)
-        lists["no_observable"] += [f"f_{name}[{k + 1}]" for k in range(n_counters)]
-        if fix.is_thermostat:
-            lists["no_observable"].append(f"f_{name}")
-        elif fix.adds_energy or n_counters:
-            lists["positions"].append(f"f_{name}")
-    counted = [f"f_{name}" for name, fix in script.fixes.items() if fix.style in COUNTERS]
-    for name, formula in script.formulas.items():  # acceptance ratios of Monte Carlo moves
-        sources = re.findall(r"\b[cfv]_\w+|\b(?:vol|pe|temp|press)\b", formula)
-        if sources and {*sources} <= {*counted}:
-            lists["no_observable"].append(name)
-    moving = {edge for fix in script.fixes.values() for edge in moving_edges(fix)}
-    lists["pressures"] = ["Press"] if len(moving) == 3 else [f"P{x}{x}" for x in sorted(moving)]
-    kinds: Any = {kind: tuple(names) for kind, names in lists.items()}
-    return ColumnRoles(DRIVING, "Temp", "Volume", **kinds)

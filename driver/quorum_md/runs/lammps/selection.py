@@ -20,7 +20,8 @@ from .changes import change_between
 from .columns import redefined
 from .log import ThermoTable
 from .members import fixes_in_energy, how_to_print, potential_energy
-from .script import DRIVING, list_set_points
+from .script import list_set_points
+from .thermo_names import DRIVING
 
 _LeftOut = dict[str, list[ThermoTable]]  # tables that are not averaged, by the reason
 

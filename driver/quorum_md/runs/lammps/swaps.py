@@ -12,16 +12,8 @@ from ..run import Run
 from ..swaps import make_history
 from .columns import SWAP_STYLES, swap_trials
 from .log import ThermoTable
-from .script import (
-    COUNTERS,
-    Fix,
-    Script,
-    Words,
-    names_of_types,
-    number_of,
-    swapped_types,
-    values_of,
-)
+from .script import Fix, Script, Words, names_of_types, number_of, swapped_types, values_of
+from .thermo_names import COUNTERS
 
 
 def find_swapping(script: Script) -> tuple[str, ...]:

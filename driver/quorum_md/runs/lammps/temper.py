@@ -21,7 +21,7 @@ from ...errors import QuorumError
 from .. import departures as runs_departures
 from ..run import REPLICA, positive_temperature
 from .dumps import list_dump_files
-from .log import ThermoTable, read_log
+from .log import ThermoTable, read_log, with_scripts
 from .script import MODEL, Script, Words, number_of
 
 _TEMPERS = ("temper", "temper/npt")
@@ -138,13 +138,20 @@ class _Ladder:
 
     @cached_property
     def logs(self) -> list[list[ThermoTable]]:
-        """The log of each replica; raises `QuorumError` if they have different models."""
+        """The log of each replica; raises `QuorumError` if they differ in more than temperature."""
         logs = [read_log(f"{self.path}.{k}") for k in range(len(self._exchanges[0].names) - 1)]
         models = [{c[1] for table in log for c in table.commands if c[0] == MODEL} for log in logs]
         for log, digests in zip(logs, models, strict=True):
             if digests != models[0]:
                 raise QuorumError(
                     f"{log[0].path}: has another model file than {self.path}.0; use one"
+                )
+        first, *others = map(_describe_conditions, logs)
+        for log, own in zip(logs[1:], others, strict=True):
+            for key in (key for key in own.keys() & first.keys() if own[key] != first[key]):
+                raise QuorumError(
+                    f"{log[0].path}: has the {key} {own[key]}, but {self.path}.0 has {first[key]}; "
+                    "`temper` exchanges only temperatures, so give all replicas the same"
                 )
         return logs
 
@@ -201,6 +208,18 @@ class _Ladder:
             exchanges = self._exchanges[n_tempers - 1] if n_tempers else None
             self._sorted[place, n_tempers] = _SortedRows(tables, exchanges)
         return self._sorted[place, n_tempers]
+
+
+def _describe_conditions(log: list[ThermoTable]) -> dict[str, str]:
+    """Return the settings of a replica under its last `temper` that all replicas must share."""
+    scripts = [x.script for x in with_scripts([log]) if x.command in _TEMPERS]
+    if not scripts:
+        return {}
+    pressure = scripts[-1].ensemble.pressure
+    return {
+        "pressure": "none" if pressure is None else f"{pressure:g}",
+        "potential": f"`{', '.join(map(' '.join, scripts[-1].pair))}`",
+    }
 
 
 def _first_temperature(log: list[ThermoTable]) -> float:

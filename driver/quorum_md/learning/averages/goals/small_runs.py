@@ -10,7 +10,7 @@ import numpy as np
 from ....base.reasons import problem_in
 from ....errors import QuorumError
 from ....observables import RECIPES
-from ....runs.lammps.script import ALIASES
+from ....runs.lammps.thermo_names import ALIASES
 from ....verification.averages import scaled_miss
 from ....verification.small_run import Judged, SmallRun
 from ..runs.averaged import AveragedRun, Left

@@ -1,0 +1,36 @@
+"""The release of LAMMPS and the number of ranks that a log states. Some faults depend on them."""
+
+import re
+
+RELEASE = "release"  # first words of the entries that `read_release_or_ranks` makes of lines
+RANKS = "ranks"
+
+_MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split()
+_RELEASE = re.compile(rf"(\d\d?) ({'|'.join(_MONTHS)})[a-z]* (\d{{4}})(?: - Update (\d{{1,3}}))?")
+_GRID = re.compile(r"\s*(\d{1,6}) by (\d{1,6}) by (\d{1,6}) MPI processor grid")
+_LOOP = re.compile(r"Loop time of \S+ on (\d{1,9}) procs")
+
+
+def read_release_or_ranks(line: str) -> list[tuple[str, str]]:
+    """Return the entry for a line that names the release or the ranks; none for other lines."""
+    # the log of a state of `quorum remd` has no head, but the report of `read_restart`
+    mark = "LAMMPS = " if "restart file = " in line else "LAMMPS ("
+    if (match := _RELEASE.match(line.partition(mark)[2])) and "#" not in line:
+        return [(RELEASE, match[0])]
+    if match := _GRID.match(line):
+        return [(RANKS, str(int(match[1]) * int(match[2]) * int(match[3])))]
+    if match := _LOOP.match(line):
+        return [(RANKS, match[1])]
+    return []
+
+
+def is_older(release: str, other: str) -> bool:
+    """Return whether a release precedes another one. So does an unknown release, ""."""
+    return _make_key(release) < _make_key(other)
+
+
+def _make_key(release: str) -> tuple[int, ...]:
+    match = _RELEASE.match(release)
+    if not match:
+        return ()
+    return int(match[3]), _MONTHS.index(match[2]), int(match[1]), int(match[4] or 0)
