@@ -1,6 +1,7 @@
 """The inputs to copy run as they are, and give numbers that make sense."""
 
 import os
+import re
 import time
 from pathlib import Path
 
@@ -21,7 +22,7 @@ def test_input(name, tmp_path):
     run = run_lammps((INPUTS / name).read_text(), tmp_path, 2, "-var", "steps", "100")
     table = run.thermo()
     members = np.array([table[f"c_members[{k}]"] for k in range(1, 33)])
-    assert members.shape == (32, 6 if name == "in.npt" else 2)
+    assert members.shape == (32, 2 if name == "in.nvt" else 6)
     np.testing.assert_allclose(members.mean(axis=0), table["PotEng"], rtol=1e-6)
     assert (members.std(axis=0, ddof=1) > 0).all()
     assert np.isfinite(table["Press"]).all() and 0 < table["Temp"][1] < 1000
@@ -35,6 +36,22 @@ def test_input(name, tmp_path):
     else:
         assert table["Volume"][0] != table["Volume"][1]
         assert 3.1 < table["v_lattice_A"][1] < 3.4
+
+
+@pytest.mark.slow
+def test_the_guide_to_swaps_gives_the_verdict_that_it_prints(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    guide = (INPUTS.parents[1] / "docs/how-to/swaps.md").read_text()
+    text = "log log.lammps\n" + (INPUTS / "in.swap").read_text()
+    run_lammps(text, tmp_path, 1, "-var", "temperature", "1200")
+    assert main(re.search(r"(?m)^quorum (reweight .*)", guide)[1].split()) == 0
+    rows = (
+        re.search(r"shells=1 .* (\w+)\n(?s:.*?)Mo-Ta, shell 1 +(\S+) +(\S+)", x).groups()
+        for x in (guide.partition("## Read the result")[2], capsys.readouterr().out)
+    )
+    (printed, alpha, error), (verdict, own, _) = rows
+    assert verdict == printed == "ok"
+    assert float(own) == pytest.approx(float(alpha), abs=5 * float(error))
 
 
 @pytest.mark.slow
