@@ -190,6 +190,11 @@ class Places:
         return all(abs(last - square) > 1e-14 * last for square in former)
 
 
+def _spell_for_frames(finding: str) -> str:
+    """Return a finding in ASCII, as ASE writes and reads files in the encoding of the locale."""
+    return finding.replace("Å", "Angstrom")
+
+
 class DynamicsWatch:
     """Alarm of an ASE calculator, which is not told what its structures are for.
 
@@ -222,7 +227,7 @@ class DynamicsWatch:
         places.add(atoms.positions)
         if places.are_new():
             look = self._alarm.look(atoms, atom_member_energies_eV)
-            self.finding = look.finding if self._history.is_outside(look) else ""
+            self.finding = _spell_for_frames(look.finding) if self._history.is_outside(look) else ""
             if self.finding:
                 self._alarm.sound(atoms, look, self.step)
 
@@ -245,7 +250,9 @@ class FrameWatch:
         """Take the next frame, and return the finding if the run is outside the data; else ""."""
         if not self._n_frames_to_look or abs(step - self._step_of_look) >= EVERY:
             look = self._alarm.look(atoms, atom_member_energies_eV)
-            self._finding = look.finding if self._history.is_outside(look) else ""
+            self._finding = (
+                _spell_for_frames(look.finding) if self._history.is_outside(look) else ""
+            )
             self._step_of_look = step
             self._n_frames_to_look = _FRAMES_BETWEEN_LOOKS
         self._n_frames_to_look -= 1
