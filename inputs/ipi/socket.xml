@@ -1,6 +1,6 @@
 <!-- The model in a process of its own, on this machine or another, behind a socket.
 
-     Run:      quorum i-pi socket.xml, and beside it quorum client; see README.md
+     Run:      quorum i-pi socket.xml, and beside it the client that `quorum new i-pi-socket` prints
      Average:  quorum reweight socket.xml
 
      sockets_prefix puts the socket into this folder, where no client of another job finds it.

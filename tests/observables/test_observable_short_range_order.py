@@ -172,7 +172,7 @@ def test_a_melt_has_no_shells():
 def test_bad_input(tmp_path):
     frames = frames_of(b2(2))
     for options, sentence in (
-        ({"lattice": "hcp"}, "got lattice='hcp' and .* the lattice from sc, bcc"),
+        ({"lattice": "hcp"}, "lattice: got .hcp.* sc, bcc"),
         ({"lattice": "bcc", "windows_A": [(2, 3)]}, "expected one of them"),
         ({}, "expected one of them"),
         ({"windows_A": [(3, 2)]}, "windows_A: got"),

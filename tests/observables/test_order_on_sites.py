@@ -1,5 +1,7 @@
 """Chemical order of hot crystals, against that of the same atoms at rest on their sites."""
 
+from itertools import permutations
+
 import numpy as np
 import pytest
 from ase import Atoms
@@ -11,7 +13,7 @@ from scipy.spatial.transform import Rotation
 from quorum_md.base.reasons import Reason
 from quorum_md.errors import QuorumError
 from quorum_md.observables import compute
-from quorum_md.observables.lattice_sites import LATTICES
+from quorum_md.observables.lattice_sites import LATTICES, SiteFinder
 from quorum_md.observables.long_range_order import long_range_order
 from quorum_md.observables.order import short_range_order
 
@@ -71,6 +73,15 @@ def test_hot_crystals_have_the_order_of_their_sites(lattice, shape):
     frames = frames_of([heat(ideal, rng) for _ in range(4)])
     alpha = short_range_order(frames, lattice).evaluate(frames)
     np.testing.assert_allclose(alpha, np.repeat(expected, 4, axis=0), atol=1e-12)
+
+
+@pytest.mark.parametrize(("lattice", "other"), [*permutations(LATTICES, 2)])
+@pytest.mark.parametrize("sigma_A", [0.0, 0.1, 0.2])
+def test_no_crystal_passes_for_another_lattice(lattice, other, sigma_A):
+    rng = np.random.default_rng(1)
+    ideal = make_alloy(lattice, "skewed", rng)
+    frames = frames_of([heat(ideal, rng, sigma_A) for _ in range(4)])
+    assert not SiteFinder(frames, other).place(frames).is_crystal.any()
 
 
 def test_a_particle_that_turns_in_its_box():

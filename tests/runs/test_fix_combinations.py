@@ -13,6 +13,7 @@ from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
 from quorum_md.runs.conditions import Trait
 from quorum_md.runs.lammps import load_run
+from quorum_md.runs.lammps.script import Script, after
 from quorum_md.units import thermal_energy_eV
 
 RUN = ipi_like.harmonic_run(200)
@@ -27,6 +28,7 @@ SWAP = "fix mc all atom/swap 10 1 5 300 types 1 2\n"
 SHAKE = "fix water all shake 1e-6 20 0 b 1\n"
 FIELD = "variable f atom -x\nvariable u atom x^2/2\n"
 HMC = f"{NVE}fix h all hmc 1 5 300 resample yes\n"
+OF_ENERGY = "fix p all plumed plumedfile energy.dat\nfix_modify p energy no\n"
 PISTON = "fix p all press/langevin iso 0 0 1 temp 300 300 5"
 OLD, NEW = (f"LAMMPS ({x})\nunits metal\n" for x in ("30 Sep 2026 - Update 3", "30 Dec 2026"))
 TWO_RANKS = "  2 by 1 by 1 MPI processor grid\n"
@@ -106,15 +108,9 @@ CASES = [
     ("qeq/point", NVT + "fix q all qeq/point 1 10 1e-6 100 own.qeq", ("own.qeq", "reaxff")),
     ("colvars", NVT + "fix c all colvars growing.in", ("growing", "static")),
     ("colvars", NVT + "fix c all colvars missing.in", ("missing", "static")),
-    (
-        "plumed",
-        f"{NVE}{BATH}fix p all plumed plumedfile energy.dat\n#",
-        (
-            f"{BATH}fix p all plumed plumedfile energy.dat\n#",
-            f"fix p all plumed plumedfile energy.dat\n{BATH}",
-        ),
-    ),
-    ("METAD", NVT + "fix p all plumed plumedfile flying.dat", ("flying", "energy")),
+    ("plumed", f"{NVE}{BATH}{OF_ENERGY}", (BATH + OF_ENERGY, OF_ENERGY + BATH)),
+    ("plumed", f"{NVT}{OF_ENERGY.replace('y no', 'y yes')}", ("y yes", "y no")),
+    ("METAD", NVT + OF_ENERGY.replace("energy.dat", "flying.dat"), ("flying", "energy")),
 ]
 FILES = {
     "growing.in": "colvar { name d }\nmetadynamics {\n colvars d\n}\n",
@@ -199,6 +195,12 @@ def test_displacements_from_the_sites_show_half_of_the_heat(tmp_path, commands, 
     spacing_A = np.cbrt(run.table.column("Volume").values.mean() / run.n_atoms)
     (motion,) = run.relaxation.motions
     assert motion.amplitude2 == pytest.approx(factor * 0.1 / spacing_A**2, rel=0.02)
+
+
+@pytest.mark.parametrize(("release", "is_added"), [("29 Oct 2020", False), ("29 Sep 2021", True)])
+def test_old_releases_keep_the_bias_of_plumed_out_of_the_energy(release, is_added):
+    script = after(Script(release=release), ("fix", "p", "all", "plumed"), seen_table=False)
+    assert script.fixes["p"].in_energy == is_added
 
 
 def test_a_sheared_cell_has_no_pressure(tmp_path):

@@ -236,6 +236,8 @@ class JoinedPotential(Potential):
         self.name = " + ".join(p.name for p in parts)
         self.files = tuple(file for p in parts for file in p.files)
         self.has_virial = all(p.has_virial for p in parts)
+        is_single = any(getattr(p, "dtype", "") == "float32" for p in parts)
+        self.dtype = "float32" if is_single else "float64"  # the precision of the coarsest part
         self.has_remainders = weighting is None and any(p.has_remainders for p in parts)
         self.digest = hashlib.sha256(" ".join(p.digest for p in parts).encode()).hexdigest()
         if len({None if p.charges_e is None else p.charges_e.tobytes() for p in parts}) == 1:

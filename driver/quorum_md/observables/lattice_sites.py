@@ -18,7 +18,12 @@ from numpy.typing import NDArray
 from ..base.arrays import Array
 from ..neighbours import complete_cells
 from ..structures.frames import Frames
-from .frames import find_open_directions, measure_distances_A, neighbours_within
+from .frames import (
+    find_open_directions,
+    measure_atomic_volume_A3,
+    measure_distances_A,
+    neighbours_within,
+)
 
 
 class CubicLattice(NamedTuple):
@@ -48,6 +53,7 @@ LATTICES = {
 _RADIUS = 0.45
 _MOST_ASTRAY = 0.05  # fraction of the atoms, in a large box
 _MOST_STRAIN = 0.15  # logarithmic, at equal volume; from bcc to fcc it is 0.23
+_OCCUPATION = 0.7, 1.3  # atoms per site; beside vacuum, the volume of an atom is only estimated
 _N_ORIENTATIONS = 400  # one of them is within 10° of any orientation of a cube
 _N_BONDS_OF_SEARCH = 200
 _MOST_BONDS = 50_000
@@ -142,9 +148,22 @@ class SiteFinder:
         repeats = box_A @ self._find_axes(frame)
         repeats[~self._is_open] = self._round(repeats)[~self._is_open]
         found = self._fit(fractions, box_A, repeats)
+        if found and not self._is_filled(frame, box_A, *found):
+            found = None
         self._n_failures = 0 if found else self._n_failures + 1
         self._n_to_wait = min(self._n_failures // 4, _MOST_WAIT)
         return found
+
+    def _is_filled(self, frame: Frames, box_A: Array, sites: Array, repeats: Array) -> bool:
+        """Return whether there is about one atom for each site, as part of a lattice may be another.
+
+        Half of sc is fcc, and half of bcc is diamond or sc.
+        """
+        if len(np.unique(np.rint(2 * sites / self._edge) % 2, axis=0)) < len(self._basis):
+            return False
+        site_A3 = self._lattice.volume * abs(np.linalg.det(box_A) / np.linalg.det(repeats))
+        least, most = _OCCUPATION
+        return bool(least < site_A3 / measure_atomic_volume_A3(frame) < most)
 
     def _find_axes(self, frame: Frames) -> Array:
         """Return the matrix (3, 3) in 1/Å that takes the bonds of a frame to lattice vectors."""

@@ -74,7 +74,7 @@ def long_range_order(
     )
     undefined = Problem(
         f"the atoms do not form a single {lattice} crystal",
-        "name their lattice, or leave out what has melted",
+        "see if they have another lattice, and average only runs in which they do not melt",
     )
     axes = (Axis("element", "", first.elements),)
     return PerFrame(evaluate, "1", axes, (note,), undefined=undefined)

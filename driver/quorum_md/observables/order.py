@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..base.arrays import Array, Integers
-from ..base.checks import expect
+from ..base.checks import expect, one_of
 from ..base.reasons import Kind, Reason, Sentence
 from ..base.values import FilePath, either
 from ..errors import QuorumError, warn
@@ -69,7 +69,7 @@ def short_range_order(
             sites. In other frames, windows of distance end half way between its shells.
         shells: number of shells.
         windows_A: (shells, 2) smallest and largest distance of each shell in the first frame, in
-            place of `lattice`.
+            place of `lattice`. They follow the cube root of the volume.
         sites: count on the sites of an ideal structure: "first" (the first frame) or a file.
     """
     if sites is not None:
@@ -87,9 +87,10 @@ def short_range_order(
         if counter.is_open:
             c = counts.sum(axis=2) / np.maximum(total[:, 0], 1)
         if not total.all() or not (0 < c).all():
+            cure = f"see if the atoms form {lattice}" if lattice else "give other windows"
             raise QuorumError(
                 f"short-range order: between steps {frames.steps[0]} and {frames.steps[-1]} a "
-                "shell is empty or an element is missing; give other windows, or another run"
+                f"shell is empty or an element is missing; {cure}, or give another run"
             )
         fractions = counts / (c[:, :, None] * total)
         c = c[:, None]
@@ -181,7 +182,7 @@ class _ShellCounter:
             places = [f"{low:.3f} to {high:.3f} Å {where}" for low, high in self._windows_A]
         n_neighbours = counts.sum(axis=(0, 1, 2)) / n_atoms
         notes: list[Sentence] = [
-            f"shell {k}: {place}, {number:.2f} neighbours"
+            f"shell {k} in the first frame: {place}, {number:.2f} neighbours"
             for k, (place, number) in enumerate(zip(places, n_neighbours, strict=True), 1)
         ]
         notes.append(f"a random alloy of {n_atoms} atoms has −1/(N − 1) = {-1 / (n_atoms - 1):.4f}")
@@ -262,7 +263,9 @@ def _windows(
     shells: int, lattice: str | None, windows_A: Sequence[Sequence[float]] | None
 ) -> Array:
     """Smallest and largest distance of the shells (n, 2), as given or in lattice parameters."""
-    if (lattice is None) == (windows_A is None) or lattice not in (None, *LATTICES):
+    if lattice is not None:
+        one_of("lattice", lattice, LATTICES)
+    if (lattice is None) == (windows_A is None):
         raise QuorumError(
             f"short-range order: got lattice={lattice!r} and windows_A={windows_A!r}, expected one "
             f"of them, the lattice from {', '.join(LATTICES)}"

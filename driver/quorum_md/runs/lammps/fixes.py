@@ -269,6 +269,9 @@ def _check_potential(fix: Fix, script: Script, is_printed: bool) -> Iterator[Uns
             yield _report(fix, f"is missing from the decisions of {swap.name}", remedy)
     facts = fix.facts if isinstance(fix, _PlumedFix) else None
     if facts and any(action.name == "ENERGY" for action in facts.actions) and facts.biases:
+        if fix.style == "plumed" and fix.in_energy:
+            remedy = f"add `fix_modify {fix.identity} energy no`"
+            yield _report(fix, "biases an ENERGY that holds its own bias of the last step", remedy)
         for bath in (x for x in script.fixes.values() if x.style.startswith("langevin")):
             if _is_later(fix, bath, script):
                 predicate = f"biases ENERGY by scaling all forces, also those of {bath.name}"

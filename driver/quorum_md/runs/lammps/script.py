@@ -17,7 +17,7 @@ from ...units import LAMMPS_UNITS, LammpsUnits
 from ..members import STATEMENT
 from .fix_styles import AFTER_TEMP, FIX_STYLES, UNKNOWN_STYLE, FixStyle, Role, list_styles
 from .groups import SIZE, Groups
-from .releases import RANKS, RELEASE
+from .releases import RANKS, RELEASE, is_older
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
@@ -59,6 +59,7 @@ FORCE_FIELD = {
     **dict.fromkeys("bond_coeff angle_coeff dihedral_coeff improper_coeff mass".split(), 2),
     **{"pair_modify": 2, "kspace_modify": 2, "neigh_modify": 2, "set": 4},
 }
+_PLUMED_IN_ENERGY_SINCE = "1 Jan 2021"  # before, PotEng had its bias only by `fix_modify`
 _DEFAULT_TIMESTEPS = {"metal": 0.001, "real": 1.0, "lj": 0.005}  # in the units of each style
 
 
@@ -383,6 +384,8 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["fix", name, group, style, *args]:
             style = ACCELERATOR.sub("", style)
             is_added = POTENTIALS.get(style, False) and ("add", "no") not in pairwise(args)
+            if style == "plumed" and s.release and is_older(s.release, _PLUMED_IN_ENERGY_SINCE):
+                is_added = False
             fix = Fix(name, style, tuple(args), is_added, group)
             timestep = None if style == "dt/reset" else s.timestep  # it varies
             return replace(s, fixes={**s.fixes, name: fix}, timestep=timestep)
