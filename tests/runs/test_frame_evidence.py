@@ -1,4 +1,4 @@
-"""What frames of extended XYZ tell of their run reaches its verdict, also through `score`."""
+"""The evidence in frames of extended XYZ reaches their verdict, also through `score`."""
 
 from pathlib import Path
 

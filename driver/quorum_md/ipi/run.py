@@ -60,7 +60,7 @@ from .swaps import SwapRun
 
 
 class CheckedInput(NamedTuple):
-    """What the check of an input has found."""
+    """The result of the check of an input."""
 
     models: Models  # of its force fields, by the names of these
     summary: str

@@ -155,7 +155,7 @@ class SiteFinder:
         return found
 
     def _is_filled(self, frame: Frames, box_A: Array, sites: Array, repeats: Array) -> bool:
-        """Return whether there is about one atom for each site, as part of a lattice may be another.
+        """Return whether each site has about one atom, as part of a lattice may be another one.
 
         Half of sc is fcc, and half of bcc is diamond or sc.
         """

@@ -141,18 +141,20 @@ class _ShellCounter:
         if self._assignment is not None:
             frames = replace(frames, species=self._assignment.species(frames))
             if self._ideal_on_sites:
-                return _count_in(self._windows, frames, ideal=self._ideal_on_sites)
+                return _count_pairs_in_windows(self._windows, frames, ideal=self._ideal_on_sites)
             self._n_by_distance += len(frames)
-            return _count_in(self._windows_A, frames, ideal=self._ideal)
+            return _count_pairs_in_windows(self._windows_A, frames, ideal=self._ideal)
         if self._finder is None:
-            return _count_in(self._windows_A, frames, self._find_scales(frames))
+            return _count_pairs_in_windows(self._windows_A, frames, self._find_scales(frames))
         is_crystal, placed = self._finder.place(frames)
         n_elements = len(frames.elements)
         counts = np.empty((len(frames), n_elements, n_elements, self.n_shells), dtype=np.int64)
         if placed:
-            counts[is_crystal] = _count_in(self._windows, placed)
+            counts[is_crystal] = _count_pairs_in_windows(self._windows, placed)
         if others := frames.part(~is_crystal):
-            counts[~is_crystal] = _count_in(self._windows_A, others, self._find_scales(others))
+            counts[~is_crystal] = _count_pairs_in_windows(
+                self._windows_A, others, self._find_scales(others)
+            )
             self._n_by_distance += len(others)
             self._last_by_distance = others.part(slice(-1, None))
             if self._lattice in ("bcc", "fcc") and not self._has_melted:
@@ -173,10 +175,10 @@ class _ShellCounter:
         """Return notes on the shells of the first frame, and a reason if they cannot be right."""
         n_atoms = self._ideal.n_atoms
         if self._ideal_on_sites:
-            counts = _count_in(self._windows, self._ideal_on_sites)
+            counts = _count_pairs_in_windows(self._windows, self._ideal_on_sites)
             places = [f"on the sites of {self._lattice}"] * self.n_shells
         else:
-            counts = _count_in(self._windows_A, self._ideal)
+            counts = _count_pairs_in_windows(self._windows_A, self._ideal)
             volume_A3 = float(self._ideal.volumes_A3[0]) / n_atoms
             where = "beside vacuum" if self.is_open else f"at {volume_A3:.3f} Å³ per atom"
             places = [f"{low:.3f} to {high:.3f} Å {where}" for low, high in self._windows_A]
@@ -223,11 +225,11 @@ class _ShellCounter:
         """Return whether many pairs of a frame are near the outer limit of the first shell."""
         scales = self._find_scales(frame)
         first_A = self._windows_A[:1]
-        n_near = _count_in(first_A[:, 1:] * [0.99, 1.01], frame, scales).sum()
-        return bool(n_near > _MOST_AT_LIMIT * _count_in(first_A, frame, scales).sum())
+        n_near = _count_pairs_in_windows(first_A[:, 1:] * [0.99, 1.01], frame, scales).sum()
+        return bool(n_near > _MOST_AT_LIMIT * _count_pairs_in_windows(first_A, frame, scales).sum())
 
 
-def _count_in(
+def _count_pairs_in_windows(
     windows: Array, frames: Frames, scales: Array | None = None, ideal: Frames | None = None
 ) -> Integers:
     """Return the pairs (F, S, S, n) in windows (n, 2) of distance; see `pair_counts`."""
