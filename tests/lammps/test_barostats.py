@@ -69,8 +69,9 @@ def test_the_template_does_not_ring(tmp_path):
 )
 def test_wrong_barostats_are_doubted(tmp_path, fixes):
     run = silicon(tmp_path, fixes + LANGEVIN)
-    (reason,) = run.reweight("vol").reasons
-    assert "the barostat samples another ensemble" in reason
+    reasons = {x.kind.value: x.fact for x in run.reweight("vol").reason_details}
+    assert "the barostat samples another ensemble" in reasons.pop("wrong_ensemble")
+    assert [*reasons] == ["unsupported"] * ("press/langevin" in fixes)  # by the release of LAMMPS
     assert run.reweight("vol").verdict == "doubtful"
     assert np.isfinite(run.reweight("pe").mean)
 

@@ -181,11 +181,13 @@ def test_langevin_particles():
     assert 0.75 < z.std(axis=0).min() and z.std(axis=0).max() < 1.35
     assert len(set(starts)) > 1  # the data choose
     early = diffusion(frames, timestep_fs=1000.0, window_ps=(1, 30))
-    assert early.notes[0].startswith("not diffusive: between 1 and 30 ps the displacement grows as")
+    assert str(early.notes[0]).startswith(
+        "not diffusive: between 1 and 30 ps the displacement grows as"
+    )
     # memory of 50 frames, known well enough: the first window, from 8 on, is too early
     x = langevin(rng, 2000, 200, 0.02, sigma)
     many = replace(ideal_gas(rng, 2000, {"Ar": 200}, BOX), positions=x, continuous=True)
-    assert float(diffusion(many, timestep_fs=1000.0).notes[0].split()[1]) >= 40
+    assert float(str(diffusion(many, timestep_fs=1000.0).notes[0]).split()[1]) >= 40
 
 
 def test_weights_belong_to_the_origins():

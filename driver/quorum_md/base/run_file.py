@@ -192,7 +192,7 @@ def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T,
     from .schema import MISSING_TABLE, validate  # pydantic takes a tenth of a second to import
 
     names: dict[Key, Key] = {}
-    if hasattr(kind, "SPELLINGS"):
+    if is_typed := hasattr(kind, "SPELLINGS"):
         layout = layout_of(where, kind, content)
         content = layout.tables
         names = layout.names
@@ -205,7 +205,7 @@ def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T,
             errors.append(_error(f"{where}: [{tables[0]}]: {tables[1]}", {}, "", problem))
         else:
             errors.append(_error(where, names, "".join(tables), problem))
-    if len(errors) > 1:
+    if len(errors) > 1 and is_typed:  # nobody corrects the keys of a file that a program wrote
         lines = [f"{where}: has {len(errors)} wrong keys:", *map(str, errors)]
         raise TableError("\n  ".join(lines))
     if errors:
