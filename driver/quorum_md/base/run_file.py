@@ -175,7 +175,7 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
     """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
     text, content = read(path)
     _check_lists(path, text.translate(_PLAIN), kind)
-    settings, names = _validate(path, kind, content)
+    settings, names = _validate(path, kind, content, lists_all=True)
     return InputFile(path, settings, Path(path).absolute().parent, names)
 
 
@@ -187,12 +187,17 @@ def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
     return _validate(where, kind, content)[0]
 
 
-def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T, dict[Key, Key]]:
-    """As `from_table`, and the names that the content has for the keys of the dataclass."""
+def _validate(
+    where: str, kind: type[T], content: Mapping[str, Any], *, lists_all: bool = False
+) -> tuple[T, dict[Key, Key]]:
+    """As `from_table`, and the names that the content has for the keys of the dataclass.
+
+    With `lists_all`, the error has all wrong keys, for a file that somebody is to correct.
+    """
     from .schema import MISSING_TABLE, validate  # pydantic takes a tenth of a second to import
 
     names: dict[Key, Key] = {}
-    if is_typed := hasattr(kind, "SPELLINGS"):
+    if hasattr(kind, "SPELLINGS"):
         layout = layout_of(where, kind, content)
         content = layout.tables
         names = layout.names
@@ -205,7 +210,7 @@ def _validate(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T,
             errors.append(_error(f"{where}: [{tables[0]}]: {tables[1]}", {}, "", problem))
         else:
             errors.append(_error(where, names, "".join(tables), problem))
-    if len(errors) > 1 and is_typed:  # nobody corrects the keys of a file that a program wrote
+    if len(errors) > 1 and lists_all:
         lines = [f"{where}: has {len(errors)} wrong keys:", *map(str, errors)]
         raise TableError("\n  ".join(lines))
     if errors:
