@@ -5,7 +5,7 @@ import pytest
 
 from quorum_md.analysis import averages_of, load_runs
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs import extxyz
+from quorum_md.runs import frame_evidence
 from quorum_md.runs.pool import pooled
 from quorum_md.units import BOLTZMANN_EV_K
 
@@ -80,7 +80,7 @@ def test_momenta_that_monte_carlo_leaves_alone_say_nothing(tmp_path):
 
 @pytest.mark.parametrize("chunk_bytes", [300, 1 << 24])
 def test_a_changing_composition_has_a_chemical_potential(tmp_path, monkeypatch, chunk_bytes):
-    monkeypatch.setattr(extxyz, "CHUNK_BYTES", chunk_bytes)
+    monkeypatch.setattr(frame_evidence, "CHUNK_BYTES", chunk_bytes)
     is_gold = np.random.default_rng(4).random((N_FRAMES, N_ATOMS)) < 0.3
     is_gold[:5] = False
     species = np.where(is_gold, "Au", "Cu")
