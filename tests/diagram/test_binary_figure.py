@@ -301,7 +301,7 @@ def test_the_report_has_curves_and_enthalpies_and_each_reason_once(monkeypatch):
     page = Path("a.html").read_text()
     assert page.count("<img") == 2 and "°C" in Path("a.svg").read_text()
     assert "eutectic: liquid → Cu + Ag" in page and "mixing of liquid at 1400 K" in page
-    assert page.count(html.escape(make_diagram("frozen").unknown_fields[0].sentence)) == 1
+    assert html.unescape(page).count(make_diagram("frozen").unknown_fields[0].sentence) == 1
     assert page.count('href="#reason-1"') > 1
     reasons = re.findall(
         r"<li[^>]*>([^<]*)</li>", page.partition("Evidence of convergence</h2>")[0]
