@@ -6,7 +6,7 @@
      Otherwise use nvt.xml, which is faster: there K members cost one backward pass, and their
      forces are not sent.
 -->
-<simulation sockets_prefix='./ipi_' verbosity='low' safe_stride='20' floatformat='%23.15e'>
+<simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 
   <output prefix='simulation'>
     <properties filename='out' stride='10'> [ step, time{picosecond}, conserved{electronvolt},

@@ -15,7 +15,7 @@ def test_what_is_written_is_accepted(kind, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["new", kind]) == 0
     shown = capsys.readouterr().out
-    command = shown.split("Run it:  ")[1].splitlines()[0].split()
+    command = shown.split("Run it:  ")[1].splitlines()[0].removesuffix(" &").split()
     if "quorum" in command:
         words = command[command.index("quorum") + 1 :]
         words = ["prepare" if word == "run" and "pin" in words else word for word in words]

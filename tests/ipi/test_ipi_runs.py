@@ -202,10 +202,12 @@ def address(tmp_path):
 
 @pytest.mark.parametrize(
     ("name", "options"),
-    [("socket.xml", []), ("ffcommittee.xml", ["--member-forces", "--member-virials"])],
+    [
+        ("socket.xml", ["--prefix", "./ipi_"]),
+        ("ffcommittee.xml", ["--member-forces", "--member-virials"]),
+    ],
 )
 def test_inputs_to_copy_with_a_client(folder, address, name, options):
-    options = [*options, "--prefix", "./ipi_"]
     client = start(folder, "quorum", "client", "--unix", address, *CLIENT, *options)
     server = start(folder, "quorum", "i-pi", prepared(folder, name, address))
     code, out, err = finish(server)

@@ -195,7 +195,7 @@ def test_watch_sees_a_melt_that_is_half_frozen(tmp_path, n_atoms):
         return move
 
     assert not verdict_on(tmp_path, melt, molten(1.0))
-    assert verdict_on(tmp_path, melt, molten(0.3 if n_atoms == 200 else 0.6)) == FREEZES
+    assert verdict_on(tmp_path, melt, molten(0.3 if n_atoms == 200 else 0.6)) == str(FREEZES)
 
 
 def test_watch_sees_a_bubble_grow(tmp_path):
