@@ -169,7 +169,7 @@ def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, c
         tmp_path, ARGON, f"temperatures_K = {kelvin}", f"x = {phase}", "[run]\natoms = 128"
     )
     (change,) = changes_of(diagram)
-    assert str(change) in changes
+    assert str(change) in map(str, changes)
     assert not diagram.phases
     assert str(shortfalls(diagram.fitted)[0]).startswith("x: is unstable in the whole range")
 

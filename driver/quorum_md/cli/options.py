@@ -162,7 +162,7 @@ def add_new(parser: Parser, add: Add) -> None:
         "--code",
         choices=codes,
         metavar="C",
-        help=f"one of {', '.join(codes)}",
+        help=f"one of {' '.join(codes)}",
     )
     add(
         "--start",

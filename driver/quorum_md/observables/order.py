@@ -176,7 +176,7 @@ class _ShellCounter:
         n_atoms = self._ideal.n_atoms
         if self._ideal_on_sites:
             counts = _count_pairs_in_windows(self._windows, self._ideal_on_sites)
-            places = [f"on the sites of {self._lattice}"] * self.n_shells
+            places = [f"on the sites of {self._lattice}" for _ in self._windows]
         else:
             counts = _count_pairs_in_windows(self._windows_A, self._ideal)
             volume_A3 = float(self._ideal.volumes_A3[0]) / n_atoms
