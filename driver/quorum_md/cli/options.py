@@ -158,12 +158,7 @@ def add_new(parser: Parser, add: Add) -> None:
     parser.add_argument("kind", choices=KINDS, metavar="KIND", help="kind of run, see below")
     parser.add_argument("folder", nargs="?", default=".", help="where to write [here]")
     codes = *_CODES, *FOUNDATION_MODELS
-    add(
-        "--code",
-        choices=codes,
-        metavar="C",
-        help=f"one of {' '.join(codes)}",
-    )
+    add("--code", choices=codes, metavar="C", help="|".join(codes))
     add(
         "--start",
         choices=FOUNDATION_MODELS,
