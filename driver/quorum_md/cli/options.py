@@ -149,8 +149,7 @@ FOUNDATION_MODELS = ("diep", "sevennet", "mace", "chgnet")  # these too
 
 
 def add_new(parser: Parser, add: Add) -> None:
-    """The kind water and those that begin with i-pi are for i-PI, the others for LAMMPS. All run
-    as they are, on NbMoTaW, argon or water; put in your own model and structure. Example:
+    """Kinds i-pi-* and water are for i-PI, the others for LAMMPS. All run as they are. Example:
       quorum new phases --formula MgO --code diep
     """
     width = max(map(len, KINDS))
@@ -158,7 +157,7 @@ def add_new(parser: Parser, add: Add) -> None:
     parser.add_argument("kind", choices=KINDS, metavar="KIND", help="kind of run, see below")
     parser.add_argument("folder", nargs="?", default=".", help="where to write [here]")
     codes = *_CODES, *FOUNDATION_MODELS
-    add("--code", choices=codes, metavar="C", help="|".join(codes))
+    add("--code", choices=codes, metavar="C", help=f"one of {', '.join(codes)}")
     add(
         "--start",
         choices=FOUNDATION_MODELS,
