@@ -150,7 +150,7 @@ FOUNDATION_MODELS = ("diep", "sevennet", "mace", "chgnet")  # these too
 
 def add_new(parser: Parser, add: Add) -> None:
     """Kinds i-pi-* and water are for i-PI, the others for LAMMPS. All run as they are. Example:
-      quorum new phases --formula MgO --code diep
+    quorum new phases --formula MgO --code diep
     """
     width = max(map(len, KINDS))
     parser.usage = "%(prog)s KIND [folder] [options]"
