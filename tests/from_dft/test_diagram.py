@@ -18,7 +18,7 @@ from dft_tools import change
 
 from described_keys import undescribed
 from quorum_md.base.cores import Limit
-from quorum_md.base.files import read_json, write_json
+from quorum_md.base.files import read_json, sha256_of, write_json
 from quorum_md.base.reasons import Kind, Reason
 from quorum_md.cli import main
 from quorum_md.cli.html import phases_from_dft, training
@@ -702,7 +702,9 @@ def test_the_melting_point_is_that_of_the_teacher(prepare, capsys):
         == 0
     )
     page = (folder / "a.html").read_text()
-    assert "corrected to DFT by thermodynamic" in page and "lj/smooth/linear" in page
+    assert "corrected to DFT by thermodynamic" in page
+    # the script of the calculator may hold a password
+    assert sha256_of(folder / "dft.py") in page and "lj/smooth/linear" not in page
     again = json.loads((folder / "second.json").read_text())["transitions"][0]["dft"]
     assert again["mean"] == pytest.approx(dft["mean"])
     capsys.readouterr()
