@@ -2,6 +2,7 @@
 // them. One unit, because reading headers takes most of the time.
 
 #include "pair/charges.cpp"
+#include "pair/displacements.cpp"
 #include "pair/fix_hmc_members.cpp"
 #include "pair/fix_sgcmc_members.cpp"
 #include "pair/lookout.cpp"

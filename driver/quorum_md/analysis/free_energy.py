@@ -14,6 +14,7 @@ from ..runs.departures import reason_of
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
 from .loading import load_runs
+from .named_frames import add_named_motions
 
 
 def free_energies_of(
@@ -44,7 +45,8 @@ def free_energies_of(
     atoms = n_atoms or [1]
     if len(atoms) not in (1, 1 if not minus else 2):
         raise QuorumError(f"--atoms: got {len(atoms)} numbers, expected one for each run, or one")
-    runs = [pooled(load_runs(*x, **options)) for x in (files, minus) if x]
+    loaded = (load_runs(*x, **options) for x in (files, minus) if x)
+    runs = [pooled([*map(add_named_motions, own)]) for own in loaded]
     check_models(runs)
     first, last = runs[0], runs[-1]
     T, p, last_p = first.temperature_K, first.pressure_bar, last.pressure_bar

@@ -43,10 +43,13 @@ class Watched(Trajectory):
             yield frames
 
 
-def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> None:
+def check_same_run(
+    run: Run, trajectory: Watched, volumes: Series | None, may_evaluate: bool = True
+) -> None:
     """Raise `QuorumError` if a trajectory does not belong to a run. It must have been read.
 
-    `volumes` are the volumes of its cells; None if it has no cells.
+    `volumes` are the volumes of its cells; None if it has no cells. Without `may_evaluate`, no
+    model is opened.
     """
     where = f"{trajectory.path}: is of another run than {run.table.path}"
     n_atoms = trajectory.first().n_atoms
@@ -69,7 +72,9 @@ def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> Non
             return
     if run.n_beads > 1 or Trait.NO_ENERGY in run.traits or run.sampling.moves_after_energies:
         return
-    for energies in (_energies_in_frames, _energies_by_model):
+    for energies in (
+        (_energies_in_frames, _energies_by_model) if may_evaluate else (_energies_in_frames,)
+    ):
         if (sample := energies(trajectory, run)) is None:
             continue
         rows, frames = match_steps(("", run.steps), ("", sample[0]), least=0)

@@ -3,8 +3,10 @@
 import hashlib
 import io
 import re
+import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
+from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,7 +19,7 @@ from ..base import files
 from ..base.alarm_terms import OUTSIDE_KEY
 from ..base.checks import at_least, expect
 from ..base.tables import PathLike
-from ..errors import QuorumError, progress
+from ..errors import QuorumError, QuorumWarning, progress
 from ..models import Potential, load_potential
 from ..models.alarm import FrameWatch, alarm_of
 from ..models.load import load_quietly, output_named, output_of
@@ -25,8 +27,11 @@ from ..models.prediction import Prediction
 from ..observables import load_function
 from ..runs.extxyz import ASSUMED, DRIVING, MEMBERS, POTENTIALS, SCORED
 from ..runs.frame_evidence import EVIDENCE_COLUMNS, EVIDENCE_KEYS
-from ..runs.ipi.settings import masses_beside
-from ..structures.beside import facts_beside
+from ..runs.ipi.settings import list_inputs_of, masses_beside
+from ..runs.read import Request, read_runs
+from ..runs.run import Run
+from ..runs.thermostat import CANONICAL_KEY
+from ..structures.beside import facts_beside, list_logs_of
 from ..structures.formats import STATE
 from ..structures.read import iter_as_written, iter_frames
 from ..structures.scan import frame_format, scan
@@ -139,6 +144,7 @@ class _Scorer:
         self.functions = functions  # by their keys in the output
         self._potential = potential
         self._mark = mark
+        self._run = _find_canonical_run(source)
         alarm = alarm_of(potential.name, potential.data_range, "warn")
         self._watch = alarm and FrameWatch(alarm)
 
@@ -160,6 +166,9 @@ class _Scorer:
         step = int(atoms.info["step"])
         info: dict[str, Any] = {"step": step}
         info |= {key: x for key, x in atoms.info.items() if key.lower() in STATE | EVIDENCE_KEYS}
+        if run := self._run:
+            is_within = run.steps[0] <= step < run.steps[-1] + run.stride
+            info[CANONICAL_KEY] = run.temperature_K if is_within else 0.0
         if driving_eV is not None:
             info[SCORED] = float(driving_eV)
             if self.driving is None and _OF_ENGINE not in atoms.info:
@@ -177,6 +186,20 @@ class _Scorer:
         ):
             info[OUTSIDE_KEY] = finding
         return info | {key: np.asarray(f(atoms), dtype=float) for key, f in self.functions.items()}
+
+
+def _find_canonical_run(trajectory: Path) -> Run | None:
+    """Return the run whose log or input lies beside a trajectory, if nothing is against it."""
+    request = Request(tuple(list_logs_of(str(trajectory))), discard=0)
+    if not request.files and len(inputs := list_inputs_of(trajectory)) == 1 and inputs[0].main:
+        properties = inputs[0].file(inputs[0].main, inputs[0].system_of(trajectory))
+        request = replace(request, files=(properties,), input_path=inputs[0].path)
+    with suppress(QuorumError), warnings.catch_warnings():
+        warnings.simplefilter("ignore", QuorumWarning)
+        for run in read_runs(request) if request.files else ():
+            if not (run.doubts or run.biases or run.sampling.replica_files or run.stages.stages):
+                return run
+    return None
 
 
 def _find_kept_columns(atoms: Atoms) -> list[str]:

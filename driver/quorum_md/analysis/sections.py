@@ -27,6 +27,7 @@ from ..runs.run import ALLOWED_KT, Run, name_function
 from ..units import BAR_GPA
 from .loading import load_runs
 from .member_runs import OwnAverage, sort_by_driver, take_own_averages
+from .named_frames import add_named_motions
 from .names import check_known
 from .per import Per
 from .trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories, assign_files
@@ -233,7 +234,7 @@ def averages_of(
     def follow(numbers: Sequence[int], own: TrajectoryFiles, like: _Group | None = None) -> _Group:
         chosen = [runs[k] for k in numbers]
         along = along_trajectories(chosen, names, own, reading, timestep_fs, like and like.along)
-        return _Group(along.runs if along else chosen, along)
+        return _Group(along.runs if along else [*map(add_named_motions, chosen)], along)
 
     @cache
     def group(*numbers: int) -> _Group:
@@ -442,6 +443,8 @@ def observables_of(
     if not names:
         names = frames.names()
         if not names:
+            if frames.energy_problem:
+                frames.require_energy("its only average")
             add = frames.table.how_to_add.format(f"{frames.roles.driving} or others")
             if others := [x for x in frames.left_out() if fluctuates(frames.table.column(x))]:
                 raise QuorumError(
@@ -514,6 +517,6 @@ def notes_on(frames: Run) -> list[str]:
     notes = [*frames.notes, *notes_on_tuning(frames.table.models, _find_folder(frames))]
     return notes + [
         f"{bias.name} acted: averages are those with it"
-        + (f"; --bias {bias.column} takes it off" if bias.column else "")
+        + (f"; --bias {bias.option} takes it off" if bias.column else "")
         for bias in frames.biases
     ]

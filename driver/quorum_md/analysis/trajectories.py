@@ -47,6 +47,7 @@ from ..runs.ipi.settings import masses_beside
 from ..runs.overlaps import Group
 from ..runs.pool import choose_group, pool_group, pooled_order
 from ..runs.run import Run
+from ..runs.thermostat import UNSEEN_FRICTION
 from ..structures.frames import Frames
 from ..structures.trajectory import join_files
 from ..units import EV_DA
@@ -114,6 +115,7 @@ def _needed_fs(series: Series, kT_eV: float, timestep_fs: float | None) -> float
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
+_WITH_MASSES = ("density", "vibrations")
 _ORDER = "short_range_order"
 _CHEMICAL_ORDERS = (_ORDER, "long_range_order")
 _SIMILAR_WIDTHS = 0.1  # relative difference between two boxes
@@ -206,6 +208,7 @@ class TrajectoryObservables:
                         f"at {last}; give the steps between its frames, and all from the first"
                     )
             for name, series in zip(plain, computed, strict=False):
+                series = _add_missing_evidence(run, name, series, first)
                 if name in moving and (fault := slowed(run, series, step_fs)):
                     self._faults.setdefault(name, fault)
                 if name.partition(":")[0] in _SPECTRA:
@@ -305,6 +308,20 @@ class TrajectoryObservables:
             steps = {k: runs[k].steps for k in numbers}
             observable = replace(observable, on_lattice=partial(self._lattice.improve, steps))
         return self._change(self._pooled[key], observable)
+
+
+def _add_missing_evidence(run: Run, name: str, series: Series, first: Frames) -> Series:
+    """Return an observable with reasons for the facts that it needs, and that its run hides."""
+    recipe = name.partition(":")[0]
+    notes = series.notes
+    if RECIPES.get(recipe) in MOVING and run.sampling.hides_thermostat:
+        notes += (UNSEEN_FRICTION,)
+    if recipe in _WITH_MASSES and run.masses and "masses" not in first.per_atom:
+        if command := run.masses().hidden_by:
+            fact = f"the masses of `{command}` cannot be read, and may not be the natural ones"
+            advice = "add the column `mass` to the dump, or put the restart file beside the log"
+            notes += (Reason(Kind.WRONG_POSITIONS, fact, advice),)
+    return replace(series, notes=notes)
 
 
 def _with_rows(run: Run, series: Series) -> tuple[Run, Series]:

@@ -35,6 +35,7 @@ from ..runs.ipi.files import MOVING_CELL
 from ..runs.members import ALL_WEIGHTS, ONE_DRIVES, STATEMENT
 from . import BIAS_FILE, PES_FILE, patches
 from .client_models import ClientModels
+from .displacements import record_displacements
 from .driver import Clients, PathDriver, end_i_pi, end_with_thread
 from .exchange import (
     CHECKED_FORMAT,
@@ -395,6 +396,7 @@ def run_ipi(
             driver.model.start_known = True
     Clients.lookout = Lookout(simulation, end_i_pi)
     spare_members(simulation)
+    record_displacements(simulation)
     simulation.outputs.append(HeatCheck(path, simulation))
     room = SpareRoom(simulation)
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally

@@ -17,6 +17,7 @@ from ..units import ipi_unit
 from .bias_actions import judge_changes
 from .columns import is_one_of
 from .conditions import Trait, vapour
+from .displacements import judge_displacements
 from .ensemble_checks import check_ensemble
 from .members import drop_copies
 from .momenta import FREE, UNKNOWN, Momenta, measure_momenta
@@ -152,6 +153,9 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
         relaxation = _with_motions(relaxation, motions, run)
     if run.exchange:  # its columns jump between replicas, which its errors follow
         return relaxation
+    if not relaxation.shows_motion and (run.n_atoms or _FEWEST_OF_BULK) >= _FEWEST_OF_BULK:
+        recorded = judge_displacements(run.sampling.displacements, run.steps)
+        relaxation = replace(relaxation, motions=recorded or relaxation.motions)
     names = run.part(slice(None, None, block_length(len(run.steps)))).names()
     ignored = (*roles.wandering, *(bias.column for bias in run.biases))
     slow = series([name for name in names if not is_one_of(name, ignored)])

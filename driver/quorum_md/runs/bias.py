@@ -14,8 +14,12 @@ from ..migrations.pickles import Restorable
 from .plumed import PlumedFacts
 
 ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column
-_DETAILS = ("_stated_source", "inputs")  # fields that a record keeps apart, with a format
-_FORMAT = Format("quorum-md biases", 1)
+_DETAILS = (
+    "_stated_source",
+    "inputs",
+    "clock_fs",
+)  # a record keeps them apart, with a format
+_FORMAT = Format("quorum-md biases", 2)
 
 
 class Source(StrEnum):
@@ -46,6 +50,8 @@ class Bias(Restorable):
     _stated_source: Source | None = field(default=None, compare=False)  # see `source`
     # its PLUMED inputs; the <bias> of i-PI has an entry for each force field
     inputs: tuple[PlumedFacts, ...] = field(default=(), compare=False)
+    # `fix plumed` counts each step as the time step that was in force when it was defined
+    clock_fs: float | None = field(default=None, compare=False)
 
     @property
     def source(self) -> Source:
@@ -60,6 +66,14 @@ class Bias(Restorable):
     def may_be_plumed(self) -> bool:
         return self.source in (Source.FIX_PLUMED, Source.FIX_QUORUM, Source.IPI)
 
+    @property
+    def option(self) -> str:
+        """The value of --bias that takes it off; "" if it reports no energy."""
+        if self.source != Source.FIX_PLUMED:
+            return self.column
+        names = [f"{action.label or 'LABEL'}.bias" for _, action in self.list_actions()]
+        return f"COLVAR:{','.join(names) or 'LABEL.bias'}"
+
     def list_actions(self) -> Iterator[tuple[PlumedFacts, Action]]:
         """Yield the actions of PLUMED that apply it, each with its input."""
         return ((facts, action) for facts in self.inputs for action in facts.biases)
@@ -68,7 +82,10 @@ class Bias(Restorable):
 def encode_biases(biases: Sequence[Bias]) -> dict[str, str]:
     """Return the attributes that hold the biases of a run in a record."""
     public = [{k: v for k, v in vars(bias).items() if k not in _DETAILS} for bias in biases]
-    details = [{"source": x.source, "inputs": [*map(vars, x.inputs)]} for x in biases]
+    details = [
+        {"source": x.source, "inputs": [*map(vars, x.inputs)], "clock_fs": x.clock_fs}
+        for x in biases
+    ]
     stamped = _FORMAT.stamped({"biases": details})
     return {"biases": json.dumps(public), "bias_details": json.dumps(stamped)}
 
@@ -80,7 +97,12 @@ def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
         return tuple(Bias(**fields) for fields in public)
     stored = _FORMAT.check(json.loads(attributes["bias_details"]), path, "write it again")
     return tuple(
-        Bias(**fields, _stated_source=Source(x["source"]), inputs=(*map(_decode, x["inputs"]),))
+        Bias(
+            **fields,
+            _stated_source=Source(x["source"]),
+            inputs=(*map(_decode, x["inputs"]),),
+            clock_fs=x.get("clock_fs"),
+        )
         for fields, x in zip(public, stored["biases"], strict=True)
     )
 
@@ -88,4 +110,5 @@ def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
 def _decode(fields: dict[str, Any]) -> PlumedFacts:
     fields["actions"] = tuple(Action(*action) for action in fields["actions"])
     fields["labels"] = tuple(fields["labels"])
+    fields["shared"] = tuple(map(tuple, fields.get("shared", ())))
     return PlumedFacts(**fields)

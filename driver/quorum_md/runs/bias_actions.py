@@ -31,11 +31,9 @@ def add_biases(run: Run, biases: Collection[Bias]) -> Run:
     """Return a run with its biases, and with the actions in their inputs that are unsupported."""
     inputs = [facts for bias in biases for facts in bias.inputs]
     unsupported = [setting for facts in inputs for setting in _find_unsupported(facts)]
-    unread = [facts.file for facts in inputs if facts.is_updated and not facts.is_read]
-    notes = [f"{name} cannot be read, so its bias is judged by its energy alone" for name in unread]
+    unsupported += (setting for bias in biases for setting in _find_unread(bias, run))
     return replace(
         run,
-        notes=(*run.notes, *notes),
         biases=tuple(bias for bias in biases if not _only_observes(bias, run)),
         sampling=run.sampling.add_unsupported(unsupported),
     )
@@ -51,6 +49,15 @@ def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
             yield Unsupported(action.name, f"{where} {look_up('METAINFERENCE').meaning}")
         elif "FLYING_GAUSSIAN" in action.keywords:
             yield Unsupported(action.name, f"FLYING_GAUSSIAN of {where} {OF_REPLICAS.meaning}")
+
+
+def _find_unread(bias: Bias, run: Run) -> Iterator[Unsupported]:
+    """Find the missing inputs of a bias that may have acted. A moving restraint can look static."""
+    column = run.table.get(bias.column)
+    for facts in bias.inputs if not column or column.values.any() else ():
+        if facts.is_updated and not facts.is_read:
+            fact = f"{bias.name} may change with time, as its input {facts.file} cannot be read"
+            yield Unsupported("plumed", fact, "put that file beside the run")
 
 
 def _only_observes(bias: Bias, run: Run) -> bool:

@@ -22,6 +22,8 @@ from .run import Run
 # killed runs and changes of the stride leave a few gaps, or lose a small part of the steps
 _MOST_GAPS = 4
 _MOST_LOST = 0.02
+_FEWEST_ROWS = 20  # that are compared with those of the run
+_MOST_UNEXPLAINED = 0.5  # of the changes of a column; 0 for the same steps, and 1 for others
 _BIAS = ("bias", "rbias")
 _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
@@ -98,7 +100,9 @@ def _refuse_chosen_rows(path: str, steps: Integers) -> None:
 
 def own_timestep_fs(run: Run) -> float | None:
     """Time by which PLUMED's clock advances in one step of a run; None if it is not known."""
-    return 1e3 if _is_of_i_pi(run) else run.timestep_fs  # i-PI counts every step as 1 ps
+    if _is_of_i_pi(run):
+        return 1e3  # i-PI counts every step as 1 ps
+    return next((bias.clock_fs for bias in run.biases if bias.clock_fs), run.timestep_fs)
 
 
 def _is_of_i_pi(run: Run) -> bool:
@@ -124,6 +128,8 @@ def stated_bias(
     frames, rows = common_rows(table, run.steps, timestep_fs, unit_fs)
     has_all_steps = np.array_equal(np.diff(rows), np.diff(run.steps[frames]))
     whole, table = table, table.take(rows)
+    if not _is_of_i_pi(run):
+        _confirm_steps(run.part(frames), table, timestep_fs)
     present = [parts(column.name) for column in table.columns]
     opes = {*opes, *(label for label, component in present if component in _OF_OPES)}
     named = [parts(name) for name in names.split(",")]
@@ -172,6 +178,29 @@ def stated_bias(
         tuple(labels),
     )
     return run.part(frames), stated
+
+
+def _confirm_steps(run: Run, table: Table, timestep_fs: float) -> None:
+    """Raise `QuorumError` unless a volume or energy of PLUMED follows that of the run."""
+    own_names = {"VOLUME": run.roles.volume, "ENERGY": run.roles.driving}
+    for label, name in (x for bias in run.biases for facts in bias.inputs for x in facts.shared):
+        theirs = table.get(label)
+        ours = run.table.get(own_names[name])
+        if not (theirs and ours and len(run.steps) >= _FEWEST_ROWS and tables.fluctuates(ours)):
+            continue
+        changes = np.diff([theirs.values, ours.values])
+        # a large bias in only one of the two energies hides their likeness
+        biases = [np.diff(x.values) for x in table.columns if parts(x.name)[1] == "bias"]
+        terms = np.column_stack([changes[0], *(biases if name == "ENERGY" else ())])
+        if not np.isfinite(terms).all() or not np.isfinite(changes).all():
+            continue
+        rest = changes[1] - terms @ np.linalg.lstsq(terms, changes[1], rcond=None)[0]
+        if rest.std() > _MOST_UNEXPLAINED * changes[1].std():
+            raise QuorumError(
+                f"{table.path}: its column {label} ({name}) does not follow {ours.name} of "
+                f"{run.table.path}, if PLUMED counts {timestep_fs:g} fs for each step; give the "
+                "file of this run, or PLUMED's time step in fs as --timestep"
+            )
 
 
 def _check_stride(table: Table, steps: Integers, timestep: float) -> None:

@@ -18,11 +18,11 @@ from ..errors import warn
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
 from .conditions import Trait
 from .run import Run, volumes_A3
-from .sampling import UNSORTED, find_edges, find_fixed_edges
+from .sampling import THERMOSTAT, UNSORTED, find_edges, find_fixed_edges
 from .support import Unsupported
+from .thermostat import KINETIC_COLUMNS
 
 _FEWEST_ROWS = 20  # for any check by the data
-_KINETIC = ("KinEng", "kinetic_md", "kinetic", "kinetic_energy")  # columns with the kinetic energy
 _UNKNOWN = 1.0, np.inf  # a ratio and its error, where columns for it are missing
 # Relative deviations of the kinetic temperature. A long time step explains the larger one, but
 # without a thermostat in the files a wrong --temperature is the likelier cause.
@@ -57,6 +57,8 @@ def vouch_for_settings(runs: list[Run], names: Collection[str]) -> list[Run]:
     found = [x for run in runs for x in run.sampling.unsupported]
     if any(run.sampling.replica_files for run in runs):
         found.append(Unsupported(UNSORTED, ""))
+    if not all(run.sampling.states_thermostat for run in runs):
+        found.append(Unsupported(THERMOSTAT, ""))
     for name in names:
         if not any(x.is_among([name]) for x in found):
             expected = " or ".join(dict.fromkeys(x.name for x in found)) or "none for this run"
@@ -181,7 +183,7 @@ def heat_ratio(run: Run) -> tuple[float, float]:
     """cov(K, K + U)/(⟨K⟩ kT) and its error, of kinetic energy K; 1 in a canonical ensemble."""
     if Trait.NO_ENERGY in run.traits or not run.sampling.has_momenta:
         return _UNKNOWN
-    for name in (*_KINETIC, run.roles.temperature):
+    for name in (*KINETIC_COLUMNS, run.roles.temperature):
         column = run.table.get(name)
         if not column or column.values.ndim > 1 or not fluctuates(column) or run.n_beads > 1:
             continue

@@ -26,6 +26,7 @@ from .frame_evidence import FrameEvidence
 from .frame_rows import match_intervals
 from .run import REPLICA, Run, positive_temperature
 from .sampling import Sampling
+from .thermostat import CANONICAL_KEY
 
 MEMBERS = "energy_ensemble"
 DRIVING = "energy"
@@ -41,7 +42,7 @@ WORDS = ColumnRoles(
     volume="volume",
     positions=("volume", "density", "energy_uncertainty*"),
     with_driving=("free_energy", "total_energy", "potential_energy"),
-    no_observable=(REPLICA, "step", "time", "target_*"),
+    no_observable=(REPLICA, "step", "time", "target_*", CANONICAL_KEY),
     momenta=("temperature", "kinetic*", "total_energy", "pressure*"),
     forces=("pressure*", "stress*", "virial*"),
     energies=(DRIVING,),
@@ -137,7 +138,9 @@ def load_run(
         notes=notes,
         potentials=potentials,
         trajectories=() if of_gpumd else (str(path),),
-        sampling=Sampling(states_temperature=False, has_steps=not of_gpumd),
+        sampling=Sampling(
+            states_temperature=False, states_thermostat=False, has_steps=not of_gpumd
+        ),
     )
     if reference is not None:
         run = replace(run, notes=tuple(note for note in notes if note != _ASSUMED_NOTE))

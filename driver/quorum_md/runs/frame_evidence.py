@@ -12,7 +12,7 @@ import numpy as np
 from ..base.alarm_terms import OUTSIDE_KEY
 from ..base.arrays import Array
 from ..base.elements import mass_Da, spelled
-from ..base.reasons import Detail, Kind, Reason
+from ..base.reasons import Kind, Reason
 from ..base.tables import Column, PathLike, fluctuates
 from ..errors import QuorumError
 from ..structures.scan import RawFrame
@@ -22,6 +22,7 @@ from .conditions import Trait
 from .departures import of_frames
 from .run import REPLICA, Bias, Run
 from .swaps import make_history
+from .thermostat import CANONICAL_KEY
 
 _KINETIC = "kinetic_energy"
 _COLUMNS = ["species", "masses", "momenta", "vel"]  # p²/2m of ASE's momenta is in eV
@@ -35,9 +36,6 @@ EVIDENCE_COLUMNS = frozenset(_COLUMNS[1:])
 _A_FS_IN_ASE = 1e3 / np.sqrt(EV_DA)  # 1 Å/fs in √(eV/Da)
 _MOST_WAITING = 128  # frames; the comments of small ones take more memory than their rows
 _AT_REST = 0.1  # a centre of mass with less than this part of its thermal energy is held
-_UNCHECKED = Detail(
-    "the frames have no momenta, so the thermostat and the temperature are not checked"
-)
 _SEMI_GRAND = Bias("the chemical potential that changes the composition of its frames", "", False)
 
 
@@ -47,6 +45,7 @@ class FrameEvidence:
     def __init__(self, path: PathLike) -> None:
         self._reader = FrameReader(Trajectory(path))
         self._waiting: list[RawFrame] = []
+        self._ends: list[RawFrame] = []  # the first and the last frame
         self._n_bytes = 0
         self._n_frames = 0
         self._kinetic_eV: list[Array] = []  # of each chunk that has momenta
@@ -64,6 +63,7 @@ class FrameEvidence:
         if not is_alike or self._n_bytes > CHUNK_BYTES or len(self._waiting) == _MOST_WAITING:
             self._parse()
         self._waiting.append(frame)
+        self._ends = [*self._ends[:1], frame]
         self._findings.append(frame.header.pairs.get(OUTSIDE_KEY, "").strip('"'))
         self._n_bytes += len(frame.rows)
 
@@ -82,8 +82,6 @@ class FrameEvidence:
 
     def describe(self, run: Run, kept: Any) -> Run:
         """Return a run with what the atoms show; `kept` are the places of its frames (n,)."""
-        if not run.table.has(_KINETIC) and not run.table.has(run.roles.temperature):
-            run = replace(run, notes=(_UNCHECKED, *run.notes))
         departures = of_frames(run.steps, [self._findings[row] for row in kept])
         run = replace(run, departures=departures, doubts=(*_judge_set_points(run), *run.doubts))
         n_atoms = {name: self._join(x)[kept] for name, x in self._n_atoms.items()}
@@ -94,6 +92,8 @@ class FrameEvidence:
         }
         if not swaps:
             return run
+        if self._has_fixed_sites():
+            run = replace(run, sampling=replace(run.sampling, has_momenta=False))
         is_semi_grand = any(np.ptp(counts) for counts in n_atoms.values())
         return replace(
             run,
@@ -102,6 +102,13 @@ class FrameEvidence:
             swapping=tuple(swaps),
             swaps=make_history([(run.steps, run.replicas, swaps)]),
         )
+
+    def _has_fixed_sites(self) -> bool:
+        """Return whether the first and the last frame have the same positions."""
+        with suppress(QuorumError, KeyError):
+            first, last = (self._reader.table([frame], ["pos"])["pos"] for frame in self._ends)
+            return bool(np.array_equal(first, last))
+        return False
 
     def _join(self, chunks: dict[int, Array]) -> Array:
         """Return numbers of all frames from chunks by their first frame; 0 in those that lack."""
@@ -161,10 +168,12 @@ def _judge_set_points(run: Run) -> list[Reason]:
     """Return a reason if the frames state another temperature than that of the run, or several."""
     temperatures = run.table.get(_TARGET_TEMPERATURE)
     pressures = run.table.get(_TARGET_PRESSURE)
+    if (canonical := run.table.get(CANONICAL_KEY)) and canonical.values.any():
+        temperatures = replace(canonical, values=canonical.values[canonical.values > 0])
     if temperatures and not np.allclose(temperatures.values, run.temperature_K, rtol=1e-3):
         kelvins = dict.fromkeys([temperatures.values.min(), temperatures.values.max()])
         stated = " to ".join(f"{kelvin:g}" for kelvin in kelvins)
-        fact = f"the frames have a {_TARGET_TEMPERATURE} of {stated} K, not {run.temperature_K:g} K"
+        fact = f"the frames have a {temperatures.name} of {stated} K, not {run.temperature_K:g} K"
     elif pressures and np.ptp(pressures.values, axis=0).any():
         fact = f"the frames differ in their {_TARGET_PRESSURE}"
     else:

@@ -6,13 +6,15 @@ import hashlib
 import math
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from ..base.files import sha256_of
 from ..base.plumed_words import Action, read_actions
+from ..base.text import decode_head, read_head
 from ..errors import QuorumError
+from ..migrations.pickles import Restorable
 from ..units import ATOMIC_TIME_FS, energy_unit_eV
 from .support import UNKNOWN, Entry, Support
 
@@ -197,7 +199,7 @@ _NEVER = 1e9  # a PACE in steps that is meant to freeze a bias
 
 
 @dataclass(frozen=True)
-class PlumedFacts:
+class PlumedFacts(Restorable):
     """The part of a PLUMED input that concerns its bias, and how the engine applied it."""
 
     file: str  # as the run names it
@@ -210,6 +212,7 @@ class PlumedFacts:
     is_updated: bool = True  # the engine tells PLUMED when a step ends, so that a bias can change
     weight: float = 1.0  # factor of the engine on the bias
     is_on_beads: bool = False  # it acts on beads, while COLVAR is of their centroid
+    shared: tuple[tuple[str, str], ...] = ()  # labels and names of its actions ENERGY and VOLUME
 
     @property
     def biases(self) -> list[Action]:
@@ -241,6 +244,7 @@ def read_facts(name: str, folder: Path) -> PlumedFacts:
         actions = _select_relevant(every)
         units = next((action.keywords for action in every if action.name == "UNITS"), {})
         text = repr([sorted(units.items()), *(_identify(x, actions, folder) for x in actions)])
+        actions = _select_relevant(every, _list_printed(every, folder))
     except (QuorumError, OSError):
         return PlumedFacts(name)
     if not every:
@@ -254,7 +258,17 @@ def read_facts(name: str, folder: Path) -> PlumedFacts:
         "" if is_natural else units.get("ENERGY", "kj/mol"),
         "" if is_natural else units.get("TIME", "ps"),
         hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16],
+        shared=tuple((x.label, x.name) for x in every if x.name in ("ENERGY", "VOLUME")),
     )
+
+
+def _list_printed(actions: Sequence[Action], folder: Path) -> set[str]:
+    """Return the names of the columns that PRINT has written, if some action is unknown."""
+    if all(look_up(action.name) != UNKNOWN for action in actions):
+        return set()
+    files = (folder / x.keywords.get("FILE", "") for x in actions if x.name == "PRINT")
+    heads = (decode_head(read_head(file, "COLVAR")) for file in files if file.is_file())
+    return {name for head in heads for name in head.partition("\n")[0].split()[2:]}
 
 
 def read_number(action: Action, keyword: str, default: float) -> float:
@@ -282,8 +296,11 @@ def _scale_unit(text: str, default: float | None) -> float | None:
     return factor * default if default and 0 < factor < math.inf else None
 
 
-def _select_relevant(actions: Sequence[Action]) -> list[Action]:
-    """Return the actions that affect the sampling, with all those whose values they use."""
+def _select_relevant(actions: Sequence[Action], printed: Collection[str] = ()) -> list[Action]:
+    """Return the actions that affect the sampling, with all those whose values they use.
+
+    An unknown action whose label is `printed` is a variable, as a bias has only components.
+    """
     used: set[str] = set()
     is_all_used = False  # an argument has a wildcard or a regular expression
     chosen = []
@@ -293,6 +310,7 @@ def _select_relevant(actions: Sequence[Action]) -> list[Action]:
         acts = entry.support == Support.UNSUPPORTED and not is_variable
         acts = acts and "NOSTOP" not in action.keywords
         acts = acts or applies_forces(action.name) or action.name.startswith("OPT_")
+        acts = acts and not (entry == UNKNOWN and action.label in printed)
         # PLUMED 2.10 calls label.mean also label_mean
         is_used = action.label and any(f"{x}_".startswith(f"{action.label}_") for x in used)
         if acts or is_used or (is_all_used and action.label) or action.name in _IMPLICIT:

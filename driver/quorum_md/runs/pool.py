@@ -341,7 +341,7 @@ def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -
         return f"was driven by {run.reference_name}, but {other} by {first.reference_name}"
     for bias in run.biases:
         if not bias.in_energies and not one_state:
-            take_off = f"take it off with --bias {bias.column}, or " if bias.column else ""
+            take_off = f"take it off with --bias {bias.option}, or " if bias.column else ""
             return (
                 f"{bias.name} acted, but its energy is not in {run.roles.driving}, so frames "
                 f"cannot be carried to another temperature; {take_off}run there"

@@ -130,6 +130,11 @@ class Relaxation(Restorable):
         return math.isnan(self.rarest.per_atom)
 
     @property
+    def shows_motion(self) -> bool:
+        """True if the run shows of all atoms whether they vibrate, creep or flow."""
+        return bool(self.motions) and all(motion.state != "unknown" for motion in self.motions)
+
+    @property
     def is_solid(self) -> bool:
         """True if the run shows that all of its atoms only vibrate."""
         return {motion.state for motion in self.motions} == {"vibrates"}
@@ -200,8 +205,7 @@ class Relaxation(Restorable):
             yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
     def _unseen(self, frames: float) -> Iterator[Reason]:
-        is_unseen = not self.motions or any(motion.state == "unknown" for motion in self.motions)
-        if is_unseen and frames < _UNSEEN:
+        if not self.shows_motion and frames < _UNSEEN:
             fact = (
                 f"there are {frames:.0f} independent frames, and a run that does not show whether "
                 f"atoms vibrate or flow needs {_UNSEEN:.0f}"

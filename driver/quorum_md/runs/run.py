@@ -45,6 +45,7 @@ from .sampling import Sampling
 from .softening import judge_softening
 from .steps import DumpSteps, Stages
 from .swaps import SwapHistory
+from .thermostat import doubt_unseen_thermostat
 
 if TYPE_CHECKING:
     from ..structures.beside import DumpFacts
@@ -119,6 +120,7 @@ class Run(Restorable):
     window: int | None = None  # its number among states that differ in biases alone
     member: int | None = None  # the member of another run's committee that is said to drive it
     own_runs: tuple[int, ...] = ()  # members whose averages are taken from other runs
+    named_trajectories: tuple[str, ...] = ()  # files of positions that only its log or input names
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         super().__setstate__(convert_run(state))
@@ -158,7 +160,7 @@ class Run(Restorable):
         """Return `energies_eV`; raises `QuorumError` if the Boltzmann factor has a further term."""
         self.require_energy(purpose)
         for bias in (x for x in self.biases if not x.in_energies):
-            take_off = f"take it off with --bias {bias.column}, or " if bias.column else ""
+            take_off = f"take it off with --bias {bias.option}, or " if bias.column else ""
             has_swaps = Trait.SWAPS in self.traits and not bias.column
             raise QuorumError(
                 f"{self.table.path}: {bias.name} acted, but {purpose} needs its energy; "
@@ -287,6 +289,7 @@ class Run(Restorable):
         name, relaxation = observable.name, self.relaxation
         own = (x for x in observable.doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
         doubts = [*self.doubts_on(name), *own]
+        doubts += doubt_unseen_thermostat(self, observable, result)
         if not (relaxation and relaxation.is_solid):
             doubts += filter(None, [conduction(name, result, self.traits)])
         if faults := [reason for reason in doubts if reason.level == "invalid"]:

@@ -10,11 +10,13 @@ from ..base.reasons import Reason
 from ..base.tables import Column, Table, fluctuates
 from ..errors import QuorumError
 from ..migrations.pickles import Restorable
+from .displacements import Displacements
 from .support import Unsupported
 
 EDGES = "xyz"
 UNSORTED = "trajectory"  # the name for --harmless of frames that may follow a replica
-_VERSION = 1  # of the description in a record
+THERMOSTAT = "thermostat"  # and that of a thermostat that no file shows
+_VERSION = 2  # of the description in a record
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,7 @@ class Sampling(Restorable):
     fixed_edges: str = ""  # those of `EDGES` that a barostat is known to leave alone
     has_momenta: bool = True  # False for Monte Carlo without dynamics
     states_temperature: bool = True  # False if only the user has given it
+    states_thermostat: bool = True  # False without an input that shows what moved the atoms
     has_steps: bool = True  # False if rows and frames were only counted
     is_replay: bool = False  # its energies were computed for frames of unknown origin
     # The replicas that wrote each trajectory, by its name in the input; empty if frames follow
@@ -45,6 +48,7 @@ class Sampling(Restorable):
     stresses_bar: Mapping[str, Sequence[float]] = field(default_factory=dict)
     unsupported: tuple[Unsupported, ...] = ()
     harmless: tuple[str, ...] = ()  # names of the settings for which the user vouches
+    displacements: tuple[Displacements, ...] = ()  # that its engine has recorded
 
     def add_unsupported(self, settings: Iterable[Unsupported]) -> Sampling:
         """Return this description with further unsupported settings."""
@@ -54,6 +58,12 @@ class Sampling(Restorable):
         """Return a reason for each unsupported setting for which the user does not vouch."""
         return [x.make_reason() for x in self.unsupported if not x.is_among(self.harmless)]
 
+    @property
+    def hides_thermostat(self) -> bool:
+        """True if no input shows the thermostat, and the user does not vouch for it."""
+        is_vouched = Unsupported(THERMOSTAT, "").is_among(self.harmless)
+        return self.has_momenta and not (self.states_thermostat or is_vouched)
+
     def as_json(self) -> str:
         return json.dumps({"version": _VERSION, **asdict(self)})
 
@@ -61,11 +71,15 @@ class Sampling(Restorable):
     def from_json(cls, text: str) -> Sampling:
         """Read the text of `as_json`; "{}" stands for a record that has no description."""
         fields = json.loads(text)
-        if (version := fields.pop("version", _VERSION)) != _VERSION:
+        if (version := fields.pop("version", _VERSION)) not in range(1, _VERSION + 1):
             raise QuorumError(
-                f"a record describes its run in version {version}, expected {_VERSION}; update "
-                "quorum-md"
+                f"a record describes its run in version {version}, expected {_VERSION} at most; "
+                "update quorum-md"
             )
+        fields.setdefault("states_thermostat", fields.get("states_temperature", True))
+        fields["displacements"] = tuple(
+            Displacements(*x[:-1], tuple(x[-1])) for x in fields.get("displacements", ())
+        )
         fields["unsupported"] = tuple(Unsupported(*x) for x in fields.get("unsupported", ()))
         fields |= {key: tuple(fields.get(key, ())) for key in ("harmless", "prefixes")}
         return cls(**fields)

@@ -5,8 +5,10 @@ usually in the same folder.
 """
 
 import re
+import struct
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from fnmatch import fnmatch
 from functools import lru_cache, partial
 from itertools import takewhile
@@ -16,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from ..base.checks import ATOM_TYPES
 from ..base.elements import atomic_number, element_of_mass
 from ..base.lammps_words import commands_of, covers, words_of
-from ..base.text import COMPRESSION_SUFFIX, open_text
+from ..base.text import COMPRESSION_SUFFIX, open_text, read_head
 from ..errors import QuorumError
 from ..migrations.moved_modules import find_moved_name
 from .foreign import types_and_masses, types_of_data
@@ -25,6 +27,9 @@ from .masses import Masses
 _NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2|\.zst)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
 _SETS_MASSES = re.compile(r"(m?eam|adp|eim|bop)\b")  # pair styles, from their files
+_OF_LOG = re.compile(r"^(LAMMPS \(|Per MPI rank memory)", re.MULTILINE)
+# In the head of a binary restart file, fields 17 and 38 have the number of types and the masses.
+_RESTART_TYPES = re.compile(rb"LammpS RestartT.*?\x11\0\0\0(..\0\0)\x12\0\0\0.*?\x26\0\0\0\1", re.S)
 _Commands = Sequence[Sequence[str]]
 
 
@@ -52,6 +57,21 @@ def search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
     A name with a variable may be that of any run. So it counts only with `may_guess`.
     """
     return _beside(dump, may_guess, Path(dump).parent.stat().st_mtime_ns)
+
+
+def list_logs_of(dump: str) -> list[Path]:
+    """Return the logs beside a dump that name it as their output."""
+    path = Path(dump)
+    logs = []
+    for file in sorted(
+        x for x in path.parent.iterdir() if _NAMES.fullmatch(x.name) and x.is_file()
+    ):
+        status = file.stat()
+        writers = _find_dump_commands(file.absolute(), (status.st_mtime_ns, status.st_size))
+        is_named = any(_writes(words, path.name, with_variables=False) for words in writers)
+        if is_named and _OF_LOG.search(_read_head(file)):
+            logs.append(file)
+    return logs
 
 
 def find_facts(commands: _Commands, file: Path, dump: str) -> DumpFacts:
@@ -145,7 +165,28 @@ def masses_of(commands: _Commands, file: Path) -> Masses:
     for words in commands:
         if words[0] == "dump_modify" and "element" in words:
             names = [*takewhile(atomic_number, words[words.index("element") + 1 :])] or names
-    return Masses.by_type(str(file), masses_of_types(commands, file.parent), names)
+    masses = Masses.by_type(str(file), masses_of_types(commands, file.parent), names)
+    return replace(masses, hidden_by=_name_hidden_masses(commands, bool(masses.of_types)))
+
+
+def _name_hidden_masses(commands: _Commands, are_any_known: bool) -> str:
+    """Return the command that sets masses which cannot be read, or ""."""
+    if any(words[0] == "set" and "mass" in words[3:] for words in commands):
+        return "set … mass"
+    styles = (word for words in commands if words[0] == "pair_style" for word in words[1:])
+    is_restart = any(words[0] == "read_restart" for words in commands)
+    is_hidden = is_restart and not (are_any_known or any(map(_SETS_MASSES.match, styles)))
+    return "read_restart" if is_hidden else ""
+
+
+def _read_restart_masses(path: Path) -> dict[int, float]:
+    """Return the mass in Da of each type in a restart file of LAMMPS; none for another file."""
+    with suppress(QuorumError, struct.error):
+        head = read_head(path, "a restart file") if path.is_file() else b""
+        if match := _RESTART_TYPES.match(head):
+            n_types = int.from_bytes(match[1], "little")
+            return dict(enumerate(struct.unpack_from(f"<{n_types}d", head, match.end()), 1))
+    return {}
 
 
 def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
@@ -162,6 +203,9 @@ def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
                 with suppress(QuorumError, ValueError):  # another kind of file, or none
                     types, own = types_and_masses(folder / name)
                     masses, n_types = masses | own, max(n_types, len(types))
+            case ["read_restart", name, *_]:
+                masses = _read_restart_masses(folder / name) or masses
+                n_types = max(n_types, len(masses))
             case ["labelmap", "atom", *pairs]:
                 labels |= dict(zip(pairs[1::2], pairs[::2], strict=False))
             case ["mass", word, value]:

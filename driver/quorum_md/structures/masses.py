@@ -12,11 +12,12 @@ import numpy as np
 
 from ..base.arrays import Array, Integers
 from ..base.elements import ISOTOPES_DA, has_natural_mass, look_up_mass_Da
+from ..migrations.pickles import Restorable
 from .frames import Frames
 
 
 @dataclass(frozen=True)
-class Masses:
+class Masses(Restorable):
     """Masses in Da of some atoms of a run. All others have those of their elements."""
 
     source: str = ""  # the file that states them
@@ -24,6 +25,7 @@ class Masses:
     of_types: Mapping[int, float] = field(default_factory=dict)  # by LAMMPS's types, from 1
     # by the names of these types; NaN if types of one name differ
     of_elements: Mapping[str, float] = field(default_factory=dict)
+    hidden_by: str = ""  # a command of LAMMPS that has set masses which cannot be read
 
     def __bool__(self) -> bool:
         return bool(self.of_atoms or self.of_types or self.of_elements)

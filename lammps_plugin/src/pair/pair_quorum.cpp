@@ -309,6 +309,7 @@ void PairQuorum::compute(int eflag, int vflag)
   for (int m = 0; m < nextra; m++) pvector[m] = unit_ * totals_eV_[m] + coulomb_energy;
   if (deviation) write_deviation();
   if (model_->info().has_remainders) add_remainders(direct, empty);
+  displacements_.follow();
   if (lookout_ && lookout_->is_due() && unit_ != 0.0)
     lookout_->look(*list, numbers_, spread_, std::abs(unit_));
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)

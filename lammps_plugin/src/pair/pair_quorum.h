@@ -7,6 +7,7 @@
 #include "pair.h"
 #include "pair/charges.h"
 #include "pair/deviation.h"
+#include "pair/displacements.h"
 #include "pair/lookout.h"
 #include "model/atom_energies.h"
 
@@ -30,6 +31,7 @@ class PairQuorum : public Pair {
   void coeff(int narg, char **arg) override;
   void init_style() override;
   double init_one(int i, int j) override;
+  void finish() override { displacements_.write_log(); }
   void *extract(const char *name, int &dimension) override;
   void reinit() override {}    // after fix adapt: nothing depends on what it changes
   void *extract_peratom(const char *name, int &ncol) override;
@@ -114,6 +116,7 @@ class PairQuorum : public Pair {
   quorum::AtomEnergies atom_energies_;
   std::string outside_;                   // value of the keyword
   std::unique_ptr<Lookout> lookout_;      // none if the model has no alarm
+  Displacements displacements_{lmp};
   std::unique_ptr<Charges> charges_;      // none if the model has none
   double coulomb_cutoff_A_ = 0.0;         // value of the keyword coulomb; 0 without it
   double kspace_energy_ = 0.0;            // that the members hold on the first rank

@@ -20,6 +20,7 @@ from ...runs.curves import PRESSURE, TEMPERATURE, PooledCurve, Scanned
 from ...runs.overlaps import Group
 from ...runs.pool import check_pool, pool_group, pooled_order
 from ...runs.run import Run
+from ..named_frames import add_named_motions
 from ..per import Per
 from ..sections import observables_of
 from ..trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories
@@ -84,7 +85,8 @@ class Scan:
             numbers = [order[k] for k in np.flatnonzero(np.isin(places, states))]
             own, paths = [runs[k] for k in numbers], [files[k] for k in numbers] if files else ()
             along = along_trajectories(own, names, paths, **options)
-            self.stretches.append(Stretch(along.runs if along else own, along, states))
+            own = along.runs if along else [*map(add_named_motions, own)]
+            self.stretches.append(Stretch(own, along, states))
 
     def _gap(self, k: int, lower: Array, upper: Array) -> Gap:
         width = (lower.std() + upper.std()) / 2

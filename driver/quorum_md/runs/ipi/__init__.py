@@ -24,6 +24,7 @@ from .. import departures
 from ..assembly import assemble
 from ..columns import ColumnRoles
 from ..conditions import Trait
+from ..displacements import read_comments
 from ..driving_column import find_driving_column
 from ..members import ALL_WEIGHTS, STATEMENT, restore_mark
 from ..momenta import FREE
@@ -163,7 +164,10 @@ def load_run(
             prefixes = dict.fromkeys((ours, *(x.prefix for x in inputs.systems if x.prefix)))
             sampling = replace(sampling, prefixes=tuple(prefixes))
         run = replace(run, swapping=own.swapping, swaps=swaps, sampling=sampling)
-    return add_findings(assemble(run, discard), own.forces, committee_unit)
+        run = replace(run, named_trajectories=tuple(map(str, inputs.list_trajectories(own))))
+    recorded = read_comments(run.table.files)
+    run = replace(run, sampling=replace(run.sampling, displacements=recorded))
+    return add_findings(assemble(run, discard), own.forces, committee_unit, inputs.systems)
 
 
 def _find_faults_of_plain_ipi(
@@ -277,6 +281,7 @@ def _read(
         sampling=replace(
             own.sampling,
             states_temperature=own.temperature_K is not None or table.has(_TEMPERATURE),
+            states_thermostat=bool(inputs.path),
             is_replay=own.sampling.is_replay and reference is None,
         ),
         momenta=FREE if is_free and own.sampling.has_momenta else None,

@@ -22,7 +22,8 @@ from ...base.reasons import Kind, Reason
 from ...base.tables import PathLike, text_blocks, text_lines
 from ...migrations.stored_reasons import restored
 from ..run import Run
-from .files import Force
+from ..support import Unsupported
+from .files import Force, IpiSystem
 from .outputs import read_committee
 
 # --------------------------------------------------------------------------------------------------
@@ -101,8 +102,13 @@ def identify_model(value: str) -> str:
     return value.rpartition(", SHA-256 ")[2]
 
 
-def add_findings(run: Run, forces: Sequence[Force], committee_unit: str) -> Run:
-    """Return a run with the models of its clients, and with the doubts that i-PI's files raise."""
+def add_findings(
+    run: Run, forces: Sequence[Force], committee_unit: str, systems: Sequence[IpiSystem]
+) -> Run:
+    """Return a run with the models of its clients, and with the doubts that i-PI's files raise.
+
+    `forces` are those of the run, and `systems` all of its input.
+    """
     notices = read_notices(run.table.files)
     doubts = [*list_doubts(notices), *judge_states(notices, int(run.steps[0]))]
     served = _list_noticed_models(notices, int(run.steps[0])) or _list_written_models(run)
@@ -119,10 +125,27 @@ def add_findings(run: Run, forces: Sequence[Force], committee_unit: str) -> Run:
         for sign in list(_list_signs(run, committee_unit))[:1]:
             fact = f"{sign}, as if clients had served different models"
             doubts.append(Reason(Kind.OTHER_POTENTIAL, fact, advice))
+        if not notices:  # `quorum i-pi` has compared all clients that name their model
+            sampling = run.sampling.add_unsupported(_find_shared_sockets(forces, systems))
+            doubts += (x for x in sampling.list_reasons() if x not in run.doubts)
+            run = replace(run, sampling=sampling)
     matches = (_MODEL.fullmatch(x) for models in served for x in models)
     names = run.table.models or {x[2]: x[1] for x in matches if x}
     doubts_now = (*run.doubts, *doubts)
     return replace(run, table=replace(run.table, models=names), doubts=doubts_now)
+
+
+def _find_shared_sockets(
+    forces: Sequence[Force], systems: Sequence[IpiSystem]
+) -> Iterator[Unsupported]:
+    """Find the sockets of several systems. Each system keeps its client, so no energy jumps."""
+    for force in (x for x in forces if x.has_clients):
+        if sum(any(x.name == force.name for x in system.forces) for system in systems) > 1:
+            yield Unsupported(
+                "clients",
+                f"the systems may have had different models at <ffsocket> {force.name}",
+                f"run with `quorum i-pi`, or add <trajectory extra_type='{MODEL_KEY}'> extras",
+            )
 
 
 def _keep_distinct(values: Sequence[str]) -> list[str]:

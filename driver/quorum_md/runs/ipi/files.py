@@ -1,5 +1,6 @@
 """Read the input and RESTART files of i-PI 3.3, which need not be installed."""
 
+import glob
 import math
 import re
 import xml.etree.ElementTree as ElementTree
@@ -45,6 +46,7 @@ class Force:
     part: str  # column with its part of the potential energy
     model: str  # file that an <ffdirect> names, or ""
     is_driven_by_member: bool = False  # its energy is not the mean of its members
+    has_clients: bool = False  # it is an <ffsocket>
 
 
 @dataclass(frozen=True)
@@ -106,14 +108,18 @@ class IpiInput:
 
     def n_atoms(self, system: IpiSystem) -> int | None:
         """Number of atoms in the trajectory of a system; None without a trajectory."""
-        for name in self.positions:
-            file = self.file(name, system)
-            for trajectory in sorted(file.parent.glob(f"{file.name}*.xyz")):
-                with open(trajectory, "rb") as lines:
-                    first = lines.readline().strip()
-                if first.isdigit():
-                    return int(first)
+        for trajectory in self.list_trajectories(system):
+            with open(trajectory, "rb") as lines:
+                first = lines.readline().strip()
+            if first.isdigit():
+                return int(first)
         return None
+
+    def list_trajectories(self, system: IpiSystem) -> list[Path]:
+        """Return the first XYZ file of each output with the positions of a system."""
+        stems = (self.file(name, system) for name in self.positions)
+        files = (sorted(x.parent.glob(f"{glob.escape(x.name)}[._]*xyz")) for x in stems)
+        return [own[0] for own in files if own]
 
     def file(self, name: str, system: IpiSystem) -> Path:
         """Path of an output of a system, beside the input."""
@@ -383,7 +389,8 @@ def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Forc
         model = re.search(r"\bmodel\s*[:=]\s*([^\s,}]+)", read_own_text(last(field, "parameters")))
         stated = model[1] if model else ""
         driver = re.search(r"\bdriven_by\s*[:=]\s*\d", read_own_text(last(field, "parameters")))
-        yield Force(name, weight, members, column, baseline, summed, part, stated, bool(driver))
+        flags = bool(driver), field.tag == "ffsocket"
+        yield Force(name, weight, members, column, baseline, summed, part, stated, *flags)
 
 
 def _bias(ensemble: Element) -> Iterator[str]:

@@ -242,13 +242,25 @@ def masses_beside(trajectory: PathLike) -> Masses:
     return Masses()
 
 
-def _if_it_writes(path: Path, name: str) -> Iterator[Masses]:
+def list_inputs_of(trajectory: PathLike) -> list[IpiInput]:
+    """Return the inputs beside a trajectory that name it as their output."""
+    path = Path(trajectory)
+    files = sorted(path.parent.glob("*.xml"))[:_MOST_INPUTS]
+    return [inputs for file in files for inputs in _read_if_it_writes(file, path.name)]
+
+
+def _read_if_it_writes(path: Path, name: str) -> Iterator[IpiInput]:
     with suppress(QuorumError):  # another kind of file
         inputs = read_ipi_input(path)
-        system = inputs.system_of(name)
-        stems = [inputs.file(stem, system).name for stem in inputs.positions]
+        stems = [inputs.file(stem, inputs.system_of(name)).name for stem in inputs.positions]
         if name.startswith(tuple(stem + mark for stem in stems for mark in "_.")):
-            yield masses_of_input(path, system.prefix)
+            yield inputs
+
+
+def _if_it_writes(path: Path, name: str) -> Iterator[Masses]:
+    with suppress(QuorumError):
+        for inputs in _read_if_it_writes(path, name):
+            yield masses_of_input(path, inputs.system_of(name).prefix)
 
 
 def _particles(path: Path, prefix: str | None = None) -> _Particles:

@@ -24,7 +24,7 @@ from ..run import ALLOWED_KT, Run, positive_temperature
 from ..steps import Stages
 from .columns import roles_of, swap_trials, traits_of
 from .driving import with_driving_potential
-from .dumps import find_dump_steps, find_stages
+from .dumps import find_dump_paths, find_dump_steps, find_stages
 from .fixes import damping_time_fs, damps, describe_sampling, find_biases, find_changing_colvars
 from .held_atoms import add_held_atoms, add_momenta
 from .log import ThermoTable, read_log, read_logs, with_scripts
@@ -175,7 +175,9 @@ def _run_in(
     alone = not script.member_columns and not committee
     commands = [words for x in tables if x.number <= log.number for words in x.commands]
     sampling = describe_sampling(script, log.steps, log.names)
-    sampling = replace(sampling, replica_files=contents.ladders.dumps)
+    parts = [x for x in tables if x.number in log.numbers]
+    recorded = tuple(x for part in parts for x in part.displacements)
+    sampling = replace(sampling, replica_files=contents.ladders.dumps, displacements=recorded)
     sampling = sampling.add_unsupported(find_changing_colvars(script, Path(log.path).parent))
     if committee:  # a rerun has the atoms of the dump
         sampling = replace(sampling, moves_after_energies="")
@@ -203,6 +205,7 @@ def _run_in(
         masses=partial(masses_of, commands, Path(contents.paths[0]).absolute()),
         stages=Stages(() if exchange else find_stages(tables, log)),
         dump_steps=find_dump_steps(() if exchange else tables, log),
+        named_trajectories=find_dump_paths(() if exchange else tables, log),
     )
     if Trait.NO_ENERGY not in traits:
         run = with_driving_potential(run, reference, log, rerun=bool(committee))
@@ -216,7 +219,6 @@ def _run_in(
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
     run = replace(run, reference_name=name, doubts=doubts, starts=starts)
     run = add_momenta(add_held_atoms(with_swaps(run, script), script), script)
-    parts = [x for x in tables if x.number in log.numbers]
     if len({list_swaps(x.script) for x in parts}) > 1:
         columns = (_table(_with_totals(x, script.units, []), (x.path,), ()) for x in parts)
         pairs = zip(parts, columns, strict=True)

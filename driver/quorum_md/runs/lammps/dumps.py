@@ -112,14 +112,25 @@ def find_dump_steps(tables: Sequence[ThermoTable], averaged: ThermoTable) -> Dum
     return DumpSteps({file: spans for file, spans in written.items() if file in keeping})
 
 
-def list_dump_files(tables: Sequence[ThermoTable]) -> list[str]:
-    """Return the names of all dump files that have frames of some runs."""
+def _follow_all(tables: Sequence[ThermoTable]) -> _Dumps:
     dumps = _Dumps()
     for table in tables:
         for words in table.commands:
             dumps.follow(words)
         dumps.add_run(table.number)
-    return [*dumps.runs_in]
+    return dumps
+
+
+def list_dump_files(tables: Sequence[ThermoTable]) -> list[str]:
+    """Return the names of all dump files that have frames of some runs."""
+    return [*_follow_all(tables).runs_in]
+
+
+def find_dump_paths(tables: Sequence[ThermoTable], averaged: ThermoTable) -> tuple[str, ...]:
+    """Return the paths of the dumps that have the last of the averaged runs, beside its log."""
+    folder = os.path.dirname(tables[-1].path) if tables else ""
+    files = _follow_all(tables).runs_in.items()
+    return tuple(os.path.join(folder, file) for file, runs in files if averaged.number in runs)
 
 
 def find_stages(tables: Sequence[ThermoTable], averaged: ThermoTable) -> tuple[Stage, ...]:

@@ -81,7 +81,10 @@ def find_biases(script: Script, in_energies: Sequence[Fix]) -> tuple[Bias, ...]:
         if fix.style == HARD_WALL:
             biases.append(_describe_hard_wall(fix, script))
         elif fix.is_bias and f"f_{name}" != script.members:
-            biases.append(describe_fix(fix, fix in in_energies))
+            bias = describe_fix(fix, fix in in_energies)
+            if bias.source == Source.FIX_PLUMED and fix.timestep and script.units in LAMMPS_UNITS:
+                bias = replace(bias, clock_fs=fix.timestep * script.factors.time_fs)
+            biases.append(bias)
     return tuple(biases)
 
 
@@ -399,6 +402,7 @@ def describe_sampling(
         fixed_edges="".join(x for x in EDGES if x not in free_edges) if free_edges else "",
         has_momenta=may_integrate or not has_moves,
         states_temperature=script.ensemble.temperature_K is not None,
+        states_thermostat=bool(script.fixes),
         moves_after_energies="" if script.follows_moves else _name_late_moves(script),
         heating_moves=next((fix.name for fix in heating), ""),
         unsupported=unsupported,

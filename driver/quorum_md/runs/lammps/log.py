@@ -21,8 +21,9 @@ from ...base.files import read_digests
 from ...base.lammps_words import words_of
 from ...base.tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
 from ...errors import QuorumError, warn
-from .. import departures
+from .. import departures, displacements
 from ..departures import Departure
+from ..displacements import Displacements
 from ..members import STATEMENT
 from ..run import most_common_stride
 from .fixes import read_plumed_fixes
@@ -124,6 +125,7 @@ class ThermoTable:
     aliases: dict[str, str] = field(default_factory=dict)  # names by `thermo_modify colname`
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
     departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
+    displacements: tuple[Displacements, ...] = ()  # that pair_style quorum has recorded
     unread: str = ""  # the reason why it has no rows, with advice
     numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
     is_integrated_twice: bool = False  # by a warning of LAMMPS
@@ -355,6 +357,9 @@ class _Reader:
             self.is_integrated_twice = True
         elif departures.MARK in line:
             self.alarms.append(line)
+        elif line.startswith(displacements.MARK) and self.tables:
+            recorded = (*self.tables[-1].displacements, *displacements.parse_line(line))
+            self.tables[-1] = replace(self.tables[-1], displacements=recorded)
         elif self._is_row(place, line):
             return
         elif match := _LOOP.match(line):

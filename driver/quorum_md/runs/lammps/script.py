@@ -73,6 +73,7 @@ class Fix:
     in_energy: bool = False  # its energy is part of PotEng
     group: str = "all"
     has_virial: bool = True  # False after `fix_modify … virial no`
+    timestep: float | None = field(default=None, compare=False)  # when it was defined, if known
 
     @property
     def name(self) -> str:
@@ -386,7 +387,8 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             is_added = POTENTIALS.get(style, False) and ("add", "no") not in pairwise(args)
             if style == "plumed" and s.release and is_older(s.release, _PLUMED_IN_ENERGY_SINCE):
                 is_added = False
-            fix = Fix(name, style, tuple(args), is_added, group)
+            default = None if s.continues else _DEFAULT_TIMESTEPS.get(s.units or "")
+            fix = Fix(name, style, tuple(args), is_added, group, timestep=s.timestep or default)
             timestep = None if style == "dt/reset" else s.timestep  # it varies
             return replace(s, fixes={**s.fixes, name: fix}, timestep=timestep)
         case ["unfix", name, *_]:

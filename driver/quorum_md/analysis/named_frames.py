@@ -1,0 +1,65 @@
+"""Judge the motion of a run by the trajectory that its log or input names, if none is given."""
+
+import glob
+import os
+import warnings
+from contextlib import suppress
+from dataclasses import replace
+
+from ase.data import chemical_symbols
+
+from ..errors import QuorumError, QuorumWarning
+from ..observables import Trajectory, compute_many
+from ..runs.relaxation import Relaxation
+from ..runs.run import Run
+from ..structures.beside import list_logs_of
+from ..structures.scan import frame_format
+from .motion import Survey
+from .same_run import check_same_run
+from .trajectories import open_files
+
+_FOR_TYPES = chemical_symbols[1:]  # stand for the types of a dump that names no elements
+
+
+def add_named_motions(run: Run) -> Run:
+    """Return a run with the motions in its trajectory, unless it shows that atoms vibrate or flow.
+
+    A file that is missing, damaged or of another run shows nothing.
+    """
+    known = run.relaxation
+    if not known or run.exchange:
+        return run
+    if known.shows_motion and all(motion.state != "creeps" for motion in known.motions):
+        return run
+    for name in run.trajectories[:1] or run.named_trajectories:
+        paths = [name] if os.path.isfile(name) else sorted(filter(os.path.isfile, glob.glob(name)))
+        for elements in (None, _FOR_TYPES) if paths and _is_own(paths[0], run) else ():
+            with suppress(QuorumError), warnings.catch_warnings():
+                warnings.simplefilter("ignore", QuorumWarning)  # the user has not asked for it
+                found = _follow(run, paths, elements)
+                if found.motions != known.motions:
+                    note = f"the motion of the atoms is judged by {name}"
+                    return replace(run, relaxation=found).with_note(note)
+                break
+    return run
+
+
+def _is_own(path: str, run: Run) -> bool:
+    """Return whether no other log names a file. That run may have overwritten it."""
+    own = {*map(os.path.realpath, run.table.files)}
+    return all(os.path.realpath(log) in own for log in list_logs_of(path))
+
+
+def _follow(run: Run, paths: list[str], elements: list[str] | None) -> Relaxation:
+    """Return the relaxation of a run with the motions in some files of text."""
+    assert run.relaxation
+    if not frame_format(paths[0]):
+        return run.relaxation
+    survey = Survey(open_files(run, [Trajectory(x, elements=elements) for x in paths])[0], run)
+    (volumes,) = compute_many(["volume"], [survey])
+    check_same_run(run, survey, volumes, may_evaluate=False)
+    motions = (survey.informed(run.n_beads).relaxation or run.relaxation).motions
+    if elements:
+        names = {symbol: f"type {k}" for k, symbol in enumerate(elements, 1)}
+        motions = tuple(x._replace(name=names.get(x.name, x.name)) for x in motions)
+    return replace(run.relaxation, motions=motions)
