@@ -33,6 +33,8 @@ from ..order_parameters import find_kernel, open_variables
 from ..runs.ipi.clients import format_doubt, format_notice
 from ..runs.ipi.files import MOVING_CELL
 from ..runs.members import ALL_WEIGHTS, ONE_DRIVES, STATEMENT
+from ..swaps.chain import check_rounding
+from ..units import HARTREE_EV
 from . import BIAS_FILE, PES_FILE, patches
 from .client_models import ClientModels
 from .displacements import record_displacements
@@ -91,6 +93,7 @@ def check_input(path: str) -> CheckedInput:
     check_units(path, text, systems)
     swaps = read_options(path, text, "swaps", SwapRun)
     read_options(path, text, "remd", ExchangeRun)
+    has_exchange = bool(patches.motions(simulation.smotion.fetch(), "ReplicaExchange"))
     n_swapping = 0
     replies: dict[str, Reply] = {}
     beads: dict[str, list[int]] = {name: [] for name in fields}
@@ -112,7 +115,8 @@ def check_input(path: str) -> CheckedInput:
             warn(f"{where}: [dynamics] svr does not heat modes inside ring polymers; use pile_l")
         if any(map(_moves_fixed_edges, dynamics)):
             warn(f"{where}: [dynamics] baoab lets the piston move what <hfix> holds; use obabo")
-        n_swapping += swaps.check(where, system)
+        has_swaps = swaps.check(where, system)
+        n_swapping += has_swaps
         members = [name for name, (model, _) in fields.items() if isinstance(model, IpiModel)]
         ours = [c for c in system.fcomp if c.weight and c.ffield in members]
         summed = all("committee_pot" in c.interpolate_extras for c in ours)
@@ -129,6 +133,9 @@ def check_input(path: str) -> CheckedInput:
                     raise QuorumError(f"{of_field}: [forces] got a bias; name it in <bias>")
                 beads[name].append(system.beads.nbeads)
                 replies[name] = _first_reply(of_field, system, model)
+                if isinstance(model, IpiModel) and (has_exchange or has_swaps):
+                    atoms = model.structure(dstrip(system.cell.h), dstrip(system.beads.q)[0])
+                    check_rounding(model.potential, atoms, HARTREE_EV * system.ensemble.temp)
         if not ours:
             check_lengths(where, system)
     lines = [f"{len(systems)} systems, {sum(s.beads.nbeads for _, s in systems)} beads in all"]

@@ -34,6 +34,8 @@ from .member_files import CalculatorResults, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
 from .processor_time import add_delegated
 
+_LARGE_REFERENCE_EV = 50.0  # beyond any cohesive energy, so that it has core electrons
+
 
 class AsePotential(Potential):
     """Potential from an ASE calculator, which may be a committee.
@@ -163,6 +165,37 @@ def mace_calculator(
     if head is not None and head not in calculator.available_heads:
         known = ", ".join(calculator.available_heads)
         raise QuorumError(f"{path}: has no head {head}, but {known}")
+    return calculator
+
+
+def has_coarse_references(calculator: Any) -> bool:
+    """Return whether a calculator of MACE adds large energies of free atoms in single precision."""
+    block = getattr(calculator.models[0], "atomic_energies_fn", None)
+    if block is None or block.atomic_energies.element_size() > 4:
+        return False
+    return bool(block.atomic_energies.abs().max() > _LARGE_REFERENCE_EV)
+
+
+def separate_references(calculator: Any) -> Any:
+    """Return a calculator of one MACE that adds large references in double precision."""
+    if not has_coarse_references(calculator):
+        return calculator
+    in_model = calculator.models[0].atomic_energies_fn.atomic_energies
+    of_heads_eV = np.atleast_2d(in_model.double().cpu().numpy())
+    head = calculator.available_heads.index(calculator.head) if len(of_heads_eV) > 1 else 0
+    references_eV = np.zeros(len(chemical_symbols))
+    references_eV[calculator.z_table.zs] = of_heads_eV[head]
+    in_model.zero_()
+    calculate = calculator.calculate
+
+    def calculate_with_references(*args: Any, **keywords: Any) -> None:
+        calculate(*args, **keywords)
+        atoms_eV = references_eV[calculator.atoms.numbers]
+        terms_eV = {"energy": atoms_eV.sum(), "free_energy": atoms_eV.sum(), "energies": atoms_eV}
+        for name in terms_eV.keys() & calculator.results.keys():
+            calculator.results[name] = calculator.results[name] + terms_eV[name]
+
+    calculator.calculate = calculate_with_references
     return calculator
 
 

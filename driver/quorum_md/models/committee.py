@@ -39,7 +39,7 @@ from ..base.model_notes import SOURCES_KEY, carried
 from ..base.outputs import ModelFile
 from ..errors import QuorumError
 from .built_in import REMAINDERS
-from .calculators import AsePotential, JoinedPotential, mace_calculator
+from .calculators import AsePotential, JoinedPotential, has_coarse_references, mace_calculator
 from .data_range import RANGE_KEY, as_metadata
 from .density import energy_map, needs_remainders, remainder_output
 from .files import refuse_foreign
@@ -398,6 +398,8 @@ def converted(
 
 def _convert_mace(path: Path, folder: Path, head: Optional[str]) -> Tuple[MetatomicPotential, str]:
     calculator = mace_calculator(path, "cpu", None, head)
+    if has_coarse_references(calculator):  # a metatomic file has one precision for all its numbers
+        calculator = mace_calculator(path, "cpu", "float64", head)
     folder.mkdir(parents=True, exist_ok=True)
     export_mace(calculator, path, folder / "model.pt")
     remember(folder / "model.pt")

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from ..base.arrays import Array, Integers
 from ..base.checks import expect
-from ..base.reasons import Problem
+from ..base.reasons import Kind, Problem, Reason
 from ..base.tables import PathLike
 from ..base.values import meant, path
 from ..errors import QuorumError
@@ -359,9 +359,10 @@ UNITS = {
     **dict.fromkeys(("alpha", "beta", "gamma"), "degrees"),
     **dict.fromkeys(("b/a", "c/a"), ""),
 }
-_KEPT = (
-    "the barostat keeps the shape of the box, so ratios and angles are those of the input; free "
-    "them with aniso or tri (LAMMPS), or <barostat mode='flexible'> (i-PI)"
+_KEPT = Reason(
+    Kind.STRAINED,
+    "the barostat keeps the shape of the box, so ratios and angles are those of the input",
+    "free them with aniso or tri (LAMMPS), or <barostat mode='flexible'> (i-PI)",
 )
 
 

@@ -12,6 +12,7 @@ from ..averages.equilibration import count_outlying_start, frames_to_discard, tr
 from ..averages.timeseries import block_length
 from ..base.alarm_terms import EXTRAPOLATED
 from ..base.arrays import Array
+from ..base.reasons import Kind, Reason
 from ..base.tables import fluctuates
 from ..units import ipi_unit
 from .bias_actions import judge_changes
@@ -25,6 +26,7 @@ from .relaxation import (
     FEWEST_ROWS,
     Motion,
     Relaxation,
+    advice_in_steps,
     independent_frames,
     motion_of,
     typical_motions,
@@ -43,6 +45,9 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     equilibration after each of them is discarded too.
     """
     run = drop_copies(run)
+    n_learning = 0
+    if discard == "auto":
+        run, n_learning = _drop_learning(run)
     n_frames, steps = len(run.steps), run.steps
     starts = [0, *np.searchsorted(run.steps, returns)] if discard == "auto" else [0]
     keep = np.ones(n_frames, dtype=bool)
@@ -56,7 +61,7 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
         keep[start : start + skip] = False
     if not run.exchange and run.table.has(REPLICA):
         run = replace(run, exchange=str(Path(run.table.files[0]).parent))
-    run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
+    run = replace(run.part(np.flatnonzero(keep)), n_discarded=n_learning + int((~keep).sum()))
     run = _without_early_departures(replace(run, digests=_digests(run)))
     run = check_ensemble(judge_changes(run, run.biases))
     run = replace(run, momenta=run.momenta or _find_momenta(run))
@@ -71,6 +76,20 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
         len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
     )
     return replace(run, relaxation=_relaxation_of(run, relaxation))
+
+
+def _drop_learning(run: Run) -> tuple[Run, int]:
+    """Return a run without the rows in which its swaps learned their chains, and their number."""
+    step = run.sampling.learned_at
+    (rows,) = np.nonzero(run.steps >= step)
+    if len(rows) == len(run.steps):
+        return run, 0
+    if len(rows) < FEWEST_ROWS:
+        fact = f"swaps learn their chains until step {step}, and are exact only afterwards"
+        doubt = Reason(Kind.SHORT_RUN, fact, advice_in_steps(2 * step))
+        return replace(run, doubts=(*run.doubts, doubt)), 0
+    note = f"left out: the steps before {step}, in which swaps learned their chains"
+    return run.part(rows).with_note(note), len(run.steps) - len(rows)
 
 
 def _find_momenta(run: Run) -> Momenta | None:

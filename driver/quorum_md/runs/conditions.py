@@ -12,6 +12,7 @@ import numpy as np
 
 from ..averages.reweighting import Reweighted
 from ..base.electric import CHARGES
+from ..base.arrays import Array
 from ..base.reasons import Kind, Reason
 from .departures import outside_data
 from .dielectric import CONSTANT, TENSOR
@@ -35,6 +36,7 @@ class Trait(StrEnum):
     NO_ENERGY = auto()  # the potential energy was not printed, and zeros stand for it
     SEVERAL_TYPES = auto()  # of atoms
     DISPLACED_FROM_SITES = auto()  # columns of displacements count from before the first vibration
+    FIXED_SHAPE = auto()  # an isotropic barostat scales a box that is not made of cubes
     # of the trajectory that is used
     ONE_BEAD = auto()  # of several
     CENTROIDS = auto()  # of ring polymers with several beads
@@ -154,6 +156,19 @@ def broken_conditions(
     if has_members and Trait.MODE_TEMPERATURES in traits - {*excluded}:
         reasons.append(_NOT_REWEIGHTED)
     return reasons
+
+
+_MOST_CUBES = 40  # along the shortest edge of a box that is known to be made of them
+
+
+def is_made_of_cubes(cell_A: Array) -> bool:
+    """Return whether the vectors of a cell, its rows (3, 3), lie on a simple cubic lattice."""
+    products_A2 = cell_A @ cell_A.T
+    if np.abs(products_A2 - np.diag(products_A2.diagonal())).max() > 1e-5 * products_A2.max():
+        return False
+    ratios = np.sqrt(products_A2.diagonal() / products_A2.diagonal().min())
+    counts = np.outer(np.arange(1, _MOST_CUBES + 1), ratios)
+    return bool(np.isclose(counts, np.rint(counts), rtol=3e-6, atol=0).all(axis=1).any())
 
 
 _LARGEST_OF_LIQUIDS = 200.0  # dielectric constant; N-methylformamide has 180

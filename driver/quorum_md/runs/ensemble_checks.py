@@ -13,6 +13,7 @@ from ..averages import ensemble
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.timeseries import variance_of_mean
 from ..base.reasons import Kind, Reason, kind_of
+from ..base.rounding import judge_rounding, measure_rounding_eV
 from ..base.tables import Column, fluctuates
 from ..errors import warn
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
@@ -39,7 +40,7 @@ def check_ensemble(run: Run) -> Run:
     """Return a run with the reasons against the ensemble that it states."""
     if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run.traits:
         run = _check_baths(run)
-    doubts = (*run.doubts, *_check_settings(run))
+    doubts = (*run.doubts, *_check_settings(run), *filter(None, [_check_rounding(run)]))
     known = {*map(kind_of, doubts)}  # the rehearsal has its own words
     doubts += tuple(
         x for x in (_compare_cells(run), _compare_stresses(run)) if x and x.kind not in known
@@ -95,6 +96,14 @@ def _check_settings(run: Run) -> Iterator[Reason]:
             "but the atoms from after them, which makes model errors too small",
             "use `quorum score` on the dump, or run with the present pair_style quorum",
         )
+
+
+def _check_rounding(run: Run) -> Reason | None:
+    """Find totals in single precision that were too coarse for swaps or exchanges."""
+    if not (Trait.SWAPS in run.traits or run.exchange) or not len(run.steps):
+        return None
+    sample_eV = run.energies_eV[:_FEWEST_ROWS, :1]
+    return judge_rounding(min(map(measure_rounding_eV, sample_eV)), run.kT_eV)
 
 
 def _compare_cells(run: Run) -> Reason | None:

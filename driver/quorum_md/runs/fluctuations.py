@@ -20,6 +20,7 @@ from ..base.tables import Table, check_finite, fluctuates
 from ..base.values import meant
 from ..errors import QuorumError
 from ..units import BAR_GPA, ipi_unit
+from .conditions import Trait
 from .dielectric import COMPONENTS, CONSTANT, TENSOR, Dielectric, sources_in
 from .sampling import Sampling, find_fixed_edges
 
@@ -29,6 +30,11 @@ if TYPE_CHECKING:
 MODULI = {"bulk_modulus": 1, "compressibility": -1}  # as powers of the bulk modulus
 _BOX = ("Lx", "Ly", "Lz", "Xy", "Xz", "Yz")  # columns of LAMMPS, in the order of i-PI's cell_h
 _STRESS = ("Pxx", "Pyy", "Pzz", "Pxy", "Pxz", "Pyz")
+_UNSEEN_SHEAR = Reason(
+    Kind.STRAINED,
+    "the barostat keeps the shape of a box that is not cubic, in which a crystal may be too stiff",
+    "let its shape change, or in LAMMPS add `pxx pyy pzz` to thermo_style",
+)
 _UNITS = {"length": "angstrom", "volume": "angstrom3", "pressure": "bar"}
 _TIED = 1e-4  # least eigenvalue of the correlations of a box whose six numbers are all free
 _ALLOWED, _SIGMAS = 0.1, 4.5  # a deviation counts if it exceeds this part, and these errors
@@ -246,7 +252,13 @@ def _of_pressure(
 ) -> Reweighted:
     """Sharpen a modulus by the pressures of the run, and check that the box has the right shape."""
     table, names = run.table, run.roles.pressures
-    if len(names) != 1 or not _has_own_stress(run, frames) or np.ptp(frames.weights.values):
+    has_pressure = len(names) == 1 and _has_own_stress(run, frames)
+    has_pressure = has_pressure and not np.ptp(frames.weights.values)
+    shows_shear = has_pressure and all(map(table.has, (*names, *_STRESS[:3])))
+    is_liquid = run.relaxation and run.relaxation.is_liquid
+    if Trait.FIXED_SHAPE in run.traits and not (shows_shear or is_liquid):
+        result = doubted(result, _UNSEEN_SHEAR)
+    if not has_pressure:
         return result
     if not table.has(names[0]):
         add = table.how_to_add.format(names[0].lower())

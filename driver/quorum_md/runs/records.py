@@ -26,7 +26,7 @@ from ..averages.exchange_condition import EDGES, list_cell_constants
 from ..base.arrays import Array
 from ..base.files import add_seal, check_seal, write_atomically
 from ..base.outputs import RECORD_FORMAT, RecordFile
-from ..base.reasons import as_reason
+from ..base.reasons import Kind, Reason, as_reason
 from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
 from ..migrations.stored_reasons import restored
@@ -42,7 +42,7 @@ from .lammps.columns import traits_of
 from .lammps.fixes import add_bias_units, describe_sampling
 from .lammps.held_atoms import add_held_atoms, add_momenta
 from .lammps.log import read_script_of_state
-from .lammps.script import Script
+from .lammps.script import Script, names_of_types
 from .lammps.swaps import count_swaps, find_swapping
 from .lammps.thermo_names import ALIASES
 from .momenta import Momenta
@@ -81,6 +81,8 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
         ]
     states = [add_momenta(add_held_atoms(run, script), script) for run in states]
     states = [add_bias_units(run, script) for run in states]
+    shape = traits_of(script) & {Trait.FIXED_SHAPE}
+    states = [replace(run, traits=run.traits | shape) for run in states]
     history = make_history(
         (run.steps, run.replicas, _own_counts(run) or count_swaps(run, script)) for run in states
     )
@@ -91,6 +93,20 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
         replace(run, traits=run.traits | {Trait.SWAPS}, swapping=swapping, swaps=history)
         for run in states
     ]
+
+
+def _doubt_unrehearsed(states: list[Run], folder: Path) -> list[Run]:
+    """Doubt an alloy without swaps, in a record whose replicas were never compared."""
+    script = _read_script(folder, 0)
+    n_types = max(script.n_types, len({*names_of_types(script)}))
+    if n_types < 2 or Trait.SWAPS in states[0].traits:
+        return states
+    doubt = Reason(
+        Kind.UNEQUAL_REPLICAS,
+        "the replicas may have different arrangements of their elements, as nothing compared them",
+        "give its run file to `quorum remd --resume`, which does",
+    )
+    return [replace(run, doubts=(*run.doubts, doubt)) for run in states]
 
 
 def _read_script(folder: Path, state: int) -> Script:
@@ -182,6 +198,8 @@ def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
             runs = add_logged_facts(
                 [replace(run, exchange=str(path)) for run in runs], Path(path).parent
             )
+            if "sampling" not in file["runs"][groups[0]].attrs:
+                runs = _doubt_unrehearsed(runs, Path(path).parent)
     return [assemble(run, discard) for run in runs]
 
 

@@ -48,6 +48,7 @@ class Sampling(Restorable):
     stresses_bar: Mapping[str, Sequence[float]] = field(default_factory=dict)
     unsupported: tuple[Unsupported, ...] = ()
     harmless: tuple[str, ...] = ()  # names of the settings for which the user vouches
+    learned_at: int = 0  # before this step, its swaps adapted, and were not exact
     displacements: tuple[Displacements, ...] = ()  # that its engine has recorded
 
     def add_unsupported(self, settings: Iterable[Unsupported]) -> Sampling:

@@ -28,9 +28,11 @@ from ase.data import atomic_masses, atomic_numbers, chemical_symbols
 
 from ..base.arrays import Array, Integers
 from ..base.files import read_json, write_json
+from ..base.rounding import judge_rounding, measure_rounding_eV
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_potential, load_quietly
+from ..models.potential import Potential
 from ..units import BOLTZMANN_EV_K
 from .learned import CALL_WORK, Engine, LearnedSwaps
 from .moves import CanonicalSwap, Flip, Move, Trial
@@ -51,6 +53,16 @@ def log_largest(s: float) -> float:
     trial in 55 evaluated, so that a poor estimate (surface against bulk) cannot block a swap.
     """
     return max(-4.0, min(0.0, 1.5 - s))
+
+
+def check_rounding(potential: Potential, atoms: Atoms, kT_eV: float) -> None:
+    """Raise `QuorumError` if the energies of a potential are too coarse for Monte Carlo moves."""
+    evaluation = potential.forward([atoms], False)
+    rows_eV = evaluation.energies_eV[:1]
+    if evaluation.atom_energies_eV and np.isfinite(potential.interaction_range_A):
+        rows_eV = evaluation.atom_energies_eV[0]
+    if kT_eV > 0 and (reason := judge_rounding(measure_rounding_eV(rows_eV[:, 0]), kT_eV)):
+        raise QuorumError(f"{potential.name}: {reason}")
 
 
 def count_work(energies: LocalEnergies, change: Change) -> float:
@@ -151,6 +163,7 @@ class SwapMonteCarlo:
         self._drift = 0.0
         self._work = 0.0  # of the evaluated trials, for `learn`
         self.set_atoms(atoms)
+        check_rounding(self.potential, self._atoms, BOLTZMANN_EV_K * temperature_K)
         self._learned = self._start_learning(learn) if learn else None
 
     def _start_learning(self, n_trials: int) -> LearnedSwaps:

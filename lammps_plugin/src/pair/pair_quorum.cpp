@@ -9,6 +9,7 @@
 #include "group.h"
 #include "input.h"
 #include "memory.h"
+#include "model/rounding.h"
 #include "modify.h"
 #include "neighbor.h"
 #include "output.h"
@@ -309,11 +310,40 @@ void PairQuorum::compute(int eflag, int vflag)
   for (int m = 0; m < nextra; m++) pvector[m] = unit_ * totals_eV_[m] + coulomb_energy;
   if (deviation) write_deviation();
   if (model_->info().has_remainders) add_remainders(direct, empty);
+  check_rounding(*rows_eV);
   displacements_.follow();
   if (lookout_ && lookout_->is_due() && unit_ != 0.0)
     lookout_->look(*list, numbers_, spread_, std::abs(unit_));
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);
+}
+
+// Refuses Monte Carlo moves if the energies are too coarse for them. It looks in the first step of a
+// run, as thermostats know their target only then.
+void PairQuorum::check_rounding(const std::vector<double> &rows_eV)
+{
+  if (update->whichflag != 1 || update->setupflag) return;
+  if (std::exchange(rounding_step_, update->firststep) == update->firststep) return;
+  const Fix *moves = nullptr;
+  double kelvin = 300.0;    // without a thermostat
+  for (auto *fix : modify->get_fix_list()) {
+    for (const char *style : {"quorum/swap", "atom/swap", "mol/swap", "sgcmc", "hmc"})
+      if (std::strcmp(fix->style, style) == 0) moves = fix;
+    int dimension = -1;
+    const auto *target = static_cast<double *>(fix->extract("t_target", dimension));
+    if (target && dimension == 0 && *target > 1e-9 && *target < 1e9) kelvin = *target;
+  }
+  if (!moves) return;
+  const size_t n_columns = size_t(facts_.n_columns);
+  double sums[] = {quorum::sum_rounding_eV2(rows_eV, n_columns), double(rows_eV.size() / n_columns)};
+  MPI_Allreduce(MPI_IN_PLACE, sums, 2, MPI_DOUBLE, MPI_SUM, world);
+  const double noise_eV = std::sqrt(2 * sums[0] * std::min(1.0, quorum::ATOMS_OF_SWAP / sums[1]));
+  const double noise_kT = noise_eV * std::abs(unit_) / (force->boltz * kelvin);
+  if (noise_kT > quorum::MOST_ROUNDING_KT)
+    error->all(FLERR, "pair_style quorum: {}: single precision rounds differences of the energy by {:.2g} "
+               "eV ({:.2g} kT; limit {}), which spoils fix {}; add `dtype float64`, or take the energies of "
+               "free atoms out of the model", options_.file, noise_eV, noise_kT, quorum::MOST_ROUNDING_KT,
+               moves->style);
 }
 
 // True if a compute calls the style with a strained cell or another factor, after the forces of the

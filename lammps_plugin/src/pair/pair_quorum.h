@@ -77,6 +77,7 @@ class PairQuorum : public Pair {
   template <class Condition> bool any_of_ours(Condition &&holds) const;
   void check_neighbours();
   void check_request() const;
+  void check_rounding(const std::vector<double> &rows_eV);
   void build_layout(bool direct);
   const std::vector<double> &summed(const std::vector<double> &rows_eV);
   const std::vector<double> &evaluate_lists();
@@ -103,6 +104,7 @@ class PairQuorum : public Pair {
   double energy_unit_ = 1.0;              // LAMMPS energy units per eV
   double unit_ = 1.0;                     // the same, times the factor of fix adapt
   double **scale_ = nullptr;              // that factor, per pair of types
+  bigint rounding_step_ = -1;             // first step of the run whose rounding was checked
   int n_evaluated_ = 0;                   // steps so far; the time of Python is printed after five
   int hidden_ = 0;                        // group bits of atoms that a trial move has taken away
   std::vector<int> number_of_type_;       // atomic number per LAMMPS type, 0: not ours

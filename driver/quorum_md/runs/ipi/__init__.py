@@ -36,6 +36,7 @@ from . import outputs
 from .clients import add_findings
 from .files import Force, IpiInput, IpiSystem
 from .settings import (
+    has_fixed_shape,
     RELATIVE_DIGITS,
     add_ipi_biases,
     average_orientations,
@@ -157,6 +158,8 @@ def load_run(
     if inputs.path:
         masses = partial(masses_of_input, os.path.abspath(inputs.path), own.prefix)
         run = replace(run, n_atoms=inputs.n_atoms(own), masses=masses)
+        if has_fixed_shape(inputs.path, own.prefix):
+            run = replace(run, traits=run.traits | {Trait.FIXED_SHAPE})
         swaps = read_swaps(inputs, own, Path(properties).parent)
         faults = _find_faults_of_plain_ipi(inputs, own, Path(properties).parent, bool(exchanges))
         sampling = run.sampling.add_unsupported(faults)

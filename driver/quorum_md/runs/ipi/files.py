@@ -163,7 +163,11 @@ def _read(path: str, content: str) -> IpiInput:
     )
     shared = [*find_unsupported(root, skipped=("system", "system_template"))]
     states = [_system(element, force_fields) for element in systems]
-    states = [replace(x, sampling=x.sampling.add_unsupported(shared)) for x in states]
+    learning = re.search(r"<\?quorum-swaps\b[^>]*\blearn=[\"']\s*(\d+)", content)
+    for k, state in enumerate(states):
+        learned_at = int(learning[1]) if learning and state.has_atomswap else 0
+        sampling = replace(state.sampling.add_unsupported(shared), learned_at=learned_at)
+        states[k] = replace(state, sampling=sampling)
     exchange = replicas = ""
     for element in _flattened(last(root, "smotion")):
         if element.get("mode") == "metad":

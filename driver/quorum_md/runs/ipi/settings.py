@@ -26,11 +26,12 @@ from ...structures.masses import Masses
 from ...units import DALTON_ELECTRON_MASSES
 from ..bias import ENSEMBLE_BIAS, Bias, Source
 from ..bias_actions import add_biases
-from ..conditions import Trait
+from ..conditions import Trait, is_made_of_cubes
 from ..plumed import PlumedFacts, read_facts
 from ..run import ALLOWED_KT, Run
 from ..swaps import SwapHistory, make_history
 from .files import (
+    MOVING_CELL,
     Force,
     IpiInput,
     IpiSystem,
@@ -213,6 +214,7 @@ def average_orientations(energies_eV: Array, table: Table, forces: Sequence[Forc
 # --------------------------------------------------------------------------------------------------
 # The masses of a run of i-PI, from its input or its RESTART file.
 
+_ISOTROPIC = ("isotropic", "stochastic-rescaling")  # modes of barostats
 _MOST_INPUTS = 50
 _Particles = tuple[list[str], list[float]]  # names, and masses in Da
 
@@ -231,6 +233,26 @@ def masses_of_input(path: PathLike, prefix: str) -> Masses:
         }
         return Masses(str(path), own)
     return Masses()
+
+
+def has_fixed_shape(path: PathLike, prefix: str) -> bool:
+    """Return whether an isotropic barostat scales a cell that may be that of a non-cubic crystal."""
+    from ...structures.trajectory import Trajectory
+
+    with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
+        system = _find_system(Path(path), prefix)
+        moving = (x for x in system.iter("dynamics") if x.get("mode") in MOVING_CELL)
+        if all(last(x, "barostat").get("mode") not in _ISOTROPIC for x in moving):
+            return False
+        numbers = read_numbers(last(system, "cell")) or read_numbers(last(system, "initialize/cell"))
+        if len(numbers) == 9:
+            return not is_made_of_cubes(np.reshape(numbers, (3, 3)).T)
+        if numbers:
+            return not (np.allclose(numbers[3:], 90) and is_made_of_cubes(np.diag(numbers[:3])))
+        start = Trajectory(Path(path).parent / read_own_text(last(system, "initialize/file")))
+        start.needs_steps = False
+        return not is_made_of_cubes(start.first().cells[0])
+    return False
 
 
 def masses_beside(trajectory: PathLike) -> Masses:
@@ -263,10 +285,14 @@ def _if_it_writes(path: Path, name: str) -> Iterator[Masses]:
             yield masses_of_input(path, inputs.system_of(name).prefix)
 
 
+def _find_system(path: Path, prefix: str | None) -> Element:
+    systems = system_elements(ElementTree.fromstring(read_text(path, "an input of i-PI")))
+    return next((x for x in systems if x.get("prefix", "").strip() == prefix), systems[0])
+
+
 def _particles(path: Path, prefix: str | None = None) -> _Particles:
     """The atoms of a system as i-PI initialises them; without `prefix` those of a checkpoint."""
-    systems = system_elements(ElementTree.fromstring(read_text(path, "an input of i-PI")))
-    system = next((x for x in systems if x.get("prefix", "").strip() == prefix), systems[0])
+    system = _find_system(path, prefix)
     names, masses_Da = read_words(last(system, "beads/names")), _in_Da(last(system, "beads/m"))
     for element in last(system, "initialize") if prefix is not None else ():
         if element.tag not in ("file", "masses", "labels"):

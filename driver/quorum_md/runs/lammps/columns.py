@@ -6,8 +6,10 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Any
 
+import numpy as np
+
 from ..columns import ColumnRoles, is_one_of
-from ..conditions import Trait
+from ..conditions import Trait, is_made_of_cubes
 from .fix_styles import Role, list_styles
 from .fixes import shares_kicks
 from .script import Fix, Script, Words, number_of
@@ -158,12 +160,20 @@ def traits_of(script: Script) -> frozenset[Trait]:
         Trait.OPEN_BOUNDARY: script.is_open,
         Trait.SWAPS: any(fix.style in SWAP_STYLES for fix in fixes),
         Trait.SEVERAL_TYPES: script.n_types != 1,
+        Trait.FIXED_SHAPE: _has_fixed_shape(script),
         Trait.DISPLACED_FROM_SITES: any(
             words[0] == "msd" and name in script.computes_of_start
             for name, words in script.computes.items()
         ),
     }
     return frozenset(trait for trait in found if found[trait])
+
+
+def _has_fixed_shape(script: Script) -> bool:
+    """Return whether a barostat ties all edges of a box that may be that of a non-cubic crystal."""
+    barostats = (fix for fix in script.fixes.values() if fix.has_role(Role.BAROSTAT))
+    is_tied = any("iso" in x.args or ("couple", "xyz") in pairwise(x.args) for x in barostats)
+    return is_tied and bool(script.cell_A) and not is_made_of_cubes(np.transpose(script.cell_A))
 
 
 def swap_trials(script: Script) -> float:

@@ -132,7 +132,7 @@ def find_unsupported(
     script: Script, steps: Sequence[int] | Integers, columns: Sequence[str]
 ) -> tuple[Unsupported, ...]:
     """Return the unsupported settings of a run, given its steps and the names of its columns."""
-    found = [*_check_pair_style(script)]
+    found = [*_check_pair_style(script), *_check_kspace(script)]
     for fix in script.fixes.values():
         found += [*_check_table(fix, script), *_check_release(fix, script)]
         if fix.has_role(Role.THERMOSTAT):
@@ -171,6 +171,20 @@ def _check_pair_style(script: Script) -> Iterator[Unsupported]:
     style, *args = script.pair_style or ("",)
     if style.startswith("metatomic") and dict(pairwise(args)).get(DIRECT_FORCES.name) in ON:
         yield DIRECT_FORCES
+
+
+def _check_kspace(script: Script) -> Iterator[Unsupported]:
+    """Find the charges of a model whose long range has another factor than its short range."""
+    has_kspace = any(style.startswith("kspace") for style in script.others)
+    if not (script.has_charges and has_kspace and script.pair_style[:1] == ("hybrid/scaled",)):
+        return
+    factor = next((x for x, style in pairwise(script.pair_style) if style == "quorum"), "1")
+    adapting = (fix for fix in script.fixes.values() if fix.style.startswith("adapt"))
+    of_kspace = {x: y for fix in adapting for x, y in pairwise(fix.args)}.get("kspace", "1")
+    factors = {number_of(x, script.variables) or x for x in (factor, of_kspace)}
+    if len(factors) > 1:
+        fact = f"hybrid/scaled gives quorum the factor {factor}, but its kspace_style has {of_kspace}"
+        yield Unsupported("kspace", fact, "give `fix adapt 1 kspace` the same variable")
 
 
 def _check_release(fix: Fix, script: Script) -> Iterator[Unsupported]:
@@ -406,7 +420,14 @@ def describe_sampling(
         moves_after_energies="" if script.follows_moves else _name_late_moves(script),
         heating_moves=next((fix.name for fix in heating), ""),
         unsupported=unsupported,
+        learned_at=max(map(_count_learning_steps, fixes), default=0),
     )
+
+
+def _count_learning_steps(fix: Fix) -> int:
+    """Return the steps in which a fix learns chains of swaps."""
+    word = dict(pairwise(fix.args)).get("learn", "") if fix.style == "quorum/swap" else ""
+    return int(word) if word.isdecimal() else 0
 
 
 def _name_late_moves(script: Script) -> str:

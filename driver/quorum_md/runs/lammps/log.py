@@ -32,6 +32,7 @@ from .headings import Headings
 from .releases import read_release_or_ranks
 from .script import (
     AFTER_MOVES,
+    CELL,
     CHARGES,
     FORCE_FIELD,
     MODEL,
@@ -98,8 +99,10 @@ _YAML_ROW = re.compile(r"\s*- \[(.*)\]\s*$")  # thermo_modify line yaml: "  - [1
 _LOOP = re.compile(r"Loop time of .* (\d{1,15}) steps with (\d+) atoms")
 _ATOMS = re.compile(r"(?:(?:\s+|Created )(?=\d+ atoms$)|Deleted \d+ atoms, new total = )(\d+)")
 _BOX = re.compile(
-    r"\s*(?:orthogonal|triclinic) box = \((.*)\) to \((.*?)\)(?: with tilt \((.*)\))?\s*$"
+    r"\s*(?:Created )?(?:orthogonal|triclinic) box = \((.*)\) to \((.*?)\)"
+    r"(?: with tilt \((.*)\))?\s*$"
 )
+_MOVE_OF_SWAPS = tuple(f"  fix quorum/swap: {x}" for x in ("learn", "plain swaps"))
 _FIRST_CHECKPOINT = re.compile(r"checkpoints/0+/")  # of `quorum remd`
 _SETUP = "Per MPI rank memory", "Memory usage per processor"  # stands before the header
 _INTEGRATED_TWICE = "WARNING: One or more atoms are time integrated more than once"
@@ -126,6 +129,7 @@ class ThermoTable:
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
     departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
     displacements: tuple[Displacements, ...] = ()  # that pair_style quorum has recorded
+    learned_at: int = 0  # step of the first row after fix quorum/swap has learned its chains
     unread: str = ""  # the reason why it has no rows, with advice
     numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
     is_integrated_twice: bool = False  # by a warning of LAMMPS
@@ -226,20 +230,10 @@ def read_script_of_state(path: PathLike) -> Script:
         elif script.continues and (match := _ATOMS.match(line)):
             script = replace(script, groups=script.groups.with_size("all", int(match[1])))
         elif match := _BOX.match(line):
-            script = replace(script, cell_A=_parse_cell_A(*match.groups("0 0 0")))
+            script = after(script, (CELL, *match.groups("0 0 0")), seen_table=False)
         elif words[0] in _COMMANDS and "$" not in "".join(words):
             script = after(script, words, seen_table=False)
     return script
-
-
-def _parse_cell_A(lower: str, upper: str, tilts: str) -> tuple[tuple[float, ...], ...]:
-    """Return the rows of a cell whose columns are its vectors; none for a damaged line."""
-    try:
-        x, y, z = (float(b) - float(a) for a, b in zip(lower.split(), upper.split(), strict=True))
-        xy, xz, yz = map(float, tilts.split())
-    except ValueError:
-        return ()
-    return ((x, xy, xz), (0.0, y, yz), (0.0, 0.0, z)) if min(x, y, z) > 0 else ()
 
 
 def _tables_of(reader: _Reader) -> list[ThermoTable]:
@@ -314,6 +308,8 @@ class _Reader:
         # for each line that may be a damaged row: the number of rows before it, and its line number
         self.others = array("q")
         self.alarms: list[str] = []  # lines of the alarm during the current table
+        self.is_learning = False  # fix quorum/swap has said that it learns chains, and no more
+        self.n_learning_rows = 0  # of the current table, before it has ended to learn
         self.error = ""  # the line with which LAMMPS has given up
         self.is_integrated_twice = False  # LAMMPS has warned of this in its last set-up
 
@@ -360,6 +356,10 @@ class _Reader:
         elif line.startswith(displacements.MARK) and self.tables:
             recorded = (*self.tables[-1].displacements, *displacements.parse_line(line))
             self.tables[-1] = replace(self.tables[-1], displacements=recorded)
+        elif line.startswith(_MOVE_OF_SWAPS):
+            self.is_learning = "learning chains" in line
+            self.n_learning_rows = len(self.rows) if self.n_learning_rows or self.is_learning else 0
+            self.n_learning_rows += self.is_learning
         elif self._is_row(place, line):
             return
         elif match := _LOOP.match(line):
@@ -370,6 +370,8 @@ class _Reader:
             self._close(n_steps=int(match[1]))
         elif "processor grid" in line:
             self.commands += read_release_or_ranks(line)
+        elif match := _BOX.match(line):
+            self.commands.append((CELL, *match.groups("0 0 0")))
         elif match := _ATOMS.match(line):
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
         elif match := SIZE_LINE.match(line):
@@ -395,6 +397,7 @@ class _Reader:
     def _clear(self) -> None:
         """Return to the settings with which LAMMPS starts."""
         self.n_atoms, self.interval, self.step, self.headings = None, None, 0, Headings()
+        self.is_learning = False
 
     def _set_output(self, command: Words, line: str) -> None:
         """Follow the commands that say where, when and under which names rows are printed."""
@@ -459,6 +462,7 @@ class _Reader:
         )
         self.rows, self.others = NumberRows(self.path, "", len(names)), array("q")
         self.interval_now, self.first_step = self.interval, self.step
+        self.n_learning_rows = int(self.is_learning)
 
     def _run(self) -> str:
         """The last command that writes a table; "" if none is echoed since the last row."""
@@ -497,6 +501,8 @@ class _Reader:
             values = np.column_stack([counted, table.values])
             table = replace(table, names=("Step", *table.names), values=values)
         steps, finished = table.column("Step"), n_steps is not None
+        if n_rows := len(steps) if self.is_learning else min(self.n_learning_rows, len(steps)):
+            table = replace(table, learned_at=int(np.nan_to_num(steps[n_rows - 1])) + 1)
         with np.errstate(invalid="ignore"):  # a line of `fix print` may begin with inf
             chosen = _rows_of_thermo(steps, self.interval_now, finished)
         self._refuse_damaged(table, steps, chosen, finished)

@@ -24,6 +24,7 @@ MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its
 CHARGES = "quorum: the members hold all Coulomb energy"  # its line for a model with charges
 AFTER_MOVES = "quorum: energies follow the moves of fix sgcmc"  # its line under that fix
 SCALED = "quorum: a member whose deviation is scaled by"  # and for such a file, with the factor
+CELL = "box ="  # first word of the entry for a line with the corners and the tilts of the box
 # names of types at the end of a pair_coeff: Ni, Fe2, Si(B)
 _ELEMENT = re.compile(r"[A-Z][a-z]?\d*(\(\w\))?|NULL")
 _MOST_TYPES = 200  # that swap; a damaged log may state any number
@@ -171,7 +172,7 @@ class Script:
     _regions: dict[str, Words] = field(default_factory=dict)  # (style, *args) by ID
     atom_variables: frozenset[str] = frozenset()  # those of `variables` with a value for each atom
     velocities: dict[str, Words] = field(default_factory=dict)  # of `velocity … set`, by group
-    cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) with which a state of `quorum remd` began
+    cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) as last printed; columns are vectors
     release: str = ""  # of LAMMPS, "22 Jul 2025 - Update 4"; "" if the log does not state it
     n_ranks: int = 1
     shares_bonds: bool = True  # `newton on`: only one rank computes the force of a bond
@@ -342,6 +343,8 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         return replace(s, member_kind=words[1])
     if words[0] == SCALED:
         return replace(s, member_scale=number_of(words[1], {}) or 1.0)
+    if words[0] == CELL:
+        return replace(s, cell_A=_parse_cell_A(*words[1:]))
     if words[0] == SIZE:
         return replace(s, groups=s.groups.follow(words))
     s = _with_box(replace(s, echoed=True, groups=s.groups.follow(words)), words)
@@ -405,6 +408,16 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["newton", *flags] if flags:
             return replace(s, shares_bonds=flags[-1] in ON)
     return s
+
+
+def _parse_cell_A(lower: str, upper: str, tilts: str) -> tuple[tuple[float, ...], ...]:
+    """Return the rows of a cell whose columns are its vectors; none for a damaged line."""
+    try:
+        x, y, z = (float(b) - float(a) for a, b in zip(lower.split(), upper.split(), strict=True))
+        xy, xz, yz = map(float, tilts.split())
+    except ValueError:
+        return ()
+    return ((x, xy, xz), (0.0, y, yz), (0.0, 0.0, z)) if min(x, y, z) > 0 else ()
 
 
 def _modify(fix: Fix, args: list[str]) -> Fix:
