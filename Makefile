@@ -9,7 +9,7 @@ export OMP_NUM_THREADS ?= 1
 # set in many containers; every process would compile our modules anew
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate pictures simulate lint ruff layers mypy bench clean
+.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-fix-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate pictures simulate lint ruff layers mypy bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -130,6 +130,22 @@ plumed: $(PLUMED)/lib/libplumedKernel.so
 test-plumed: KERNEL := PLUMED_KERNEL=$(PLUMED)/lib/libplumedKernel.so LD_PRELOAD=$(PLUMED)/lib/libstdc++.so.6
 endif
 endif
+
+# conda-forge's LAMMPS has `fix plumed`, which that of pip lacks (1.7 GB)
+LMP_PLUMED := $(CURDIR)/build/lammps-plumed/bin/lmp
+
+$(LMP_PLUMED):
+	micromamba create --yes --quiet --prefix $(CURDIR)/build/lammps-plumed --override-channels -c conda-forge 'lammps=2025.07.22=cpu*nompi*'
+
+ifeq ($(QUORUM_TESTS_LMP_PLUMED),)
+ifneq ($(shell command -v micromamba),)
+test-fix-plumed: $(LMP_PLUMED)
+test-fix-plumed: export QUORUM_TESTS_LMP_PLUMED := $(LMP_PLUMED)
+endif
+endif
+
+test-fix-plumed: env
+	$(BIN)/pytest tests/ensembles/test_fix_plumed.py
 
 test-plumed: env plumed
 	$(KERNEL) $(BIN)/pytest -m "plumed and $(MARKS)" $(SELECT) --durations 10 $$(grep -rl --include='test_*.py' mark.plumed tests)

@@ -30,6 +30,12 @@ _DAMPING = 0.8 / springs.FREQUENCY_PER_FS * units.fs
 _PISTON_MASS = (
     3 * springs.MEMBERS[0, 1] * (springs.EDGE_A / springs.FREQUENCY_PER_FS * units.fs) ** 2
 )
+_CORES_EV = -1.5e6
+MEMBERS_FILE = """from ensembles.ase_runs import Springs
+from ensembles.springs import MEMBERS
+
+members = [Springs({scale} * member[None]) for member in MEMBERS]
+"""
 
 
 class Springs(BaseCalculator):
@@ -37,8 +43,9 @@ class Springs(BaseCalculator):
 
     implemented_properties = ("energy", "forces", "stress", "members")
 
-    def __init__(self, rows: Array) -> None:
+    def __init__(self, rows: Array, is_coarse: bool = False) -> None:
         super().__init__()
+        self._is_coarse = is_coarse  # as a model in single precision with core electrons
         self._rows, self._seen = rows, b""
 
     def get_property(self, name: str, atoms: Atoms, allow_calculation: bool = True) -> Array:
@@ -54,6 +61,8 @@ class Springs(BaseCalculator):
         energies_eV, forces, virial_eV = springs.evaluate(
             self._rows, atoms.positions, cell_A, is_second
         )
+        if self._is_coarse:
+            energies_eV = (energies_eV + _CORES_EV).astype(np.float32).astype(float)
         stress = -virial_eV.flat[[0, 4, 8, 5, 2, 1]] / cell_A.diagonal().prod()
         self.results = {"energy": energies_eV[0], "forces": forces, "stress": stress}
         self.results["members"] = energies_eV[1:]
@@ -115,7 +124,9 @@ def _make_atoms(combination: Combination, state: State, rng: np.random.Generator
     if combination.thermostat != "no-dynamics":
         atoms.set_momenta(rng.normal(0, np.sqrt(2 * springs.MASS_DA * state.kT_eV), (8, 3)))
     driving = springs.MEMBERS[1] if combination.forces == "member" else springs.MEMBERS.mean(axis=0)
-    atoms.calc = Springs(np.vstack([driving, springs.MEMBERS]))
+    atoms.calc = Springs(
+        np.vstack([driving, springs.MEMBERS]), combination.mistake == "single-precision"
+    )
     return atoms
 
 
@@ -124,7 +135,7 @@ def _store_frame(combination: Combination, atoms: Atoms, step: int) -> Atoms:
     if combination.stride != "sparse":
         frame.info["step"] = step
     frame.info["energy"] = atoms.get_potential_energy()
-    if combination.forces != "single":
+    if combination.forces != "single" and combination.files != "scored":
         frame.info["energy_ensemble"] = atoms.calc.get_property("members", atoms)
     if combination.thermostat != "no-dynamics":
         frame.info["spread"] = geometry.spread(atoms)
@@ -151,6 +162,16 @@ def simulate(combination: Combination, folder: Path) -> None:
                     _change_elements(atoms, state, rng)
             frames.append(_store_frame(combination, atoms, (number + 1) * between))
         write(folder / "run.extxyz", frames, append=True)
+    if combination.files == "scored":
+        (folder / "run.extxyz").rename(folder / "frames.extxyz")
+        score_frames("frames.extxyz", folder)
+
+
+def score_frames(trajectory: str, folder: Path) -> None:
+    """Write run.extxyz, with the energies of all members in the frames of a trajectory."""
+    (folder / "members.py").write_text(MEMBERS_FILE.format(scale=1))
+    words = [trajectory, "--models", "members.py", "--driven-by", "mean", "-o", "run.extxyz"]
+    plan.run_program(["quorum", "score", *words], folder, plan.make_environment())
 
 
 def solve(combination: Combination, state: State) -> list[dict[str, float]]:
@@ -168,15 +189,19 @@ def list_questions(combination: Combination) -> list[plan.Question]:
     words = ["run.extxyz"]
     if combination.mistake != "wrong-temperature":
         words += ["--temperature", combination.temperature]
+    is_known = combination.thermostat != "berendsen" and combination.mistake == "none"
+    if combination.files == "no-momenta" and is_known:
+        words += ["--harmless", "thermostat"]
     if combination.forces == "member":
         words += ["--driven-by", "1"]
     shapes = [] if combination.thermostat == "no-dynamics" else ["spread"]
     if combination.moves != "none":
         shapes.append("unlike")
-    if combination.stride == "sparse":  # these frames have no steps
+    if combination.stride == "sparse" and combination.files != "scored":  # they have no steps
         words += ["--stride", str(count_steps(combination)[1])]
     columns = ["energy", "volume"] if states[0].edges else ["energy"]
-    if "spread" in shapes and len(shapes + columns) > 2:  # else they are linear in the energy
+    # with fewer columns, the shapes are linear in the energy
+    if "spread" in shapes and len(shapes + columns) > 2 and combination.files != "scored":
         columns += shapes
     functions = shapes if combination.files == "positions" else []
     handover = plan.Handover(words, columns, [], functions, knows_pressure=False)

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+import numpy as np
+
 from .table import Combination
 
 LMP_WITH_PLUMED = "QUORUM_TESTS_LMP_PLUMED"  # the variable with the path of such a LAMMPS
+ENERGY_SLOPE = 0.08  # of the bias on ENERGY, which then samples a lower temperature
 NEEDS_KERNEL = ("metad", "walkers", "moving")
 # the first line of an input, and the numbers of its units in an eV and in an Å
 _UNITS = {
@@ -16,6 +21,7 @@ _COLUMNS = {
     "metad": "bias.rbias",
     "walkers": "bias.rbias",
     "colvar": "bias.bias",
+    "energy": "bias.bias",
     "moving": "bias.bias",
 }
 
@@ -44,14 +50,29 @@ def write_plumed_input(
         "metad": f"{metad} FILE=HILLS{suffix}",
         "walkers": f"{metad} WALKERS_N=2 WALKERS_ID={suffix[1:]} WALKERS_DIR=. "
         f"WALKERS_RSTRIDE={pace}",
+        "energy": f"RESTRAINT ARG=e AT=0 SLOPE={ENERGY_SLOPE}",
         "moving": f"MOVINGRESTRAINT ARG=d STEP0=0 AT0={1.2 * A:g} KAPPA0={4 * kappa:.8g} "
         f"STEP1={n_steps} AT1={at:g}",
     }
     action = actions.get(combination.bias, f"RESTRAINT ARG=d AT={at:g} KAPPA={kappa:.8g}")
+    energy, printed = ("e: ENERGY\n", "d,e") if combination.bias_script == "early" else ("", "d")
     return (
-        f"{units}\nd: DISTANCE ATOMS={atoms}\nbias: {action}\n"
-        f"PRINT ARG=d,bias.* STRIDE={stride} FILE=COLVAR{suffix}\n"
+        f"{units}\nd: DISTANCE ATOMS={atoms}\n{energy}bias: {action}\n"
+        f"PRINT ARG={printed},bias.* STRIDE={stride} FILE=COLVAR{suffix}\n"
     )
+
+
+def spoil_files(combination: Combination, folder: Path) -> None:
+    """Make the mistakes that concern the files of PLUMED after a run."""
+    if combination.mistake == "lost-input":
+        for path in folder.glob("plumed*.dat"):
+            path.unlink()
+    if combination.mistake == "chosen-rows":  # as by UPDATE_IF
+        lines = (folder / "COLVAR").read_text().splitlines(keepends=True)
+        distances = [float(line.split()[1]) for line in lines if line[0] != "#"]
+        least = np.quantile(distances, 0.25)
+        kept = (line for line in lines if line[0] == "#" or float(line.split()[1]) > least)
+        (folder / "COLVAR").write_text("".join(kept))
 
 
 def list_colvar_options(combination: Combination, suffix: str = "") -> list[str]:
@@ -61,4 +82,5 @@ def list_colvar_options(combination: Combination, suffix: str = "") -> list[str]
     words, unit = ["--bias", f"COLVAR{suffix}:{_COLUMNS[combination.bias]}"], combination.bias_unit
     if combination.mistake == "wrong-bias-unit":
         return [*words, "--bias-unit", "kcal/mol" if unit == "kj/mol" else "kj/mol"]
-    return [*words, "--bias-unit", unit] if combination.options == "redundant" else words
+    is_given = combination.options == "redundant" or combination.mistake == "lost-input"
+    return [*words, "--bias-unit", unit] if is_given else words

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import uuid
 from pathlib import Path
 
@@ -10,7 +9,7 @@ import numpy as np
 
 from quorum_md.base.arrays import Array
 
-from . import biases, plan, springs
+from . import ase_runs, biases, plan, springs
 from .exact import State
 from .table import Combination
 
@@ -19,11 +18,7 @@ _HERE = Path(__file__).resolve().parent
 _TIMESTEPS_FS = {"baoab": 0.2 / springs.FREQUENCY_PER_FS, "obabo": 0.14 / springs.FREQUENCY_PER_FS}
 _DAMPING_FS = 0.8 / springs.FREQUENCY_PER_FS
 _SHARE = 0.3  # of the committee in a mixture with another potential
-_MEMBERS_FILE = """from ensembles.ase_runs import Springs
-from ensembles.springs import MEMBERS
-
-members = [Springs({scale} * member[None]) for member in MEMBERS]
-"""
+_LEARNING_STEPS = 300
 _HELD_EDGES = {"aniso": "offdiagonal", "xy": "zz, offdiagonal", "z": "xx, yy, offdiagonal"}
 
 
@@ -102,7 +97,7 @@ def _write_motion(combination: Combination, state: State) -> str:
         f"<dynamics mode='{ensemble}' splitting='{splitting}'>\n" + "\n".join(parts) + "</dynamics>"
         "</motion>"
     ]
-    if combination.moves == "swaps":
+    if combination.moves != "none":
         swaps = "<atomswap> <names> [ H, He ] </names> <nxc> 0.6 </nxc> </atomswap>"
         motions.append(f"<motion mode='atomswap'> {swaps} </motion>")
     if combination.mistake == "ramp":
@@ -170,7 +165,7 @@ def _write_output(combination: Combination, prefix: str) -> str:
     if combination.forces != "single":
         extras = "filename='members' extra_type='committee_pot'"
         lines.append(f"<trajectory {extras} stride='{between}'> extras </trajectory>")
-    if combination.files == "positions":
+    if combination.files in ("positions", "scored"):
         every = 2 * between if combination.stride == "unequal" else between
         options = f"filename='pos' stride='{every}' cell_units='angstrom'"
         lines.append(f"<trajectory {options}> positions{{angstrom}} </trajectory>")
@@ -195,7 +190,7 @@ def write_input(combination: Combination, n_steps: int, part: int = 0, socket: s
         ]
         metad = f"<metad> <metaff> [ {', '.join(f'bias{x}' for x in suffixes)} ] </metaff> </metad>"
         smotions.append(f"<smotion mode='metad'> {metad} </smotion>")
-    if combination.exchange != "none":
+    if combination.exchange not in ("none", "systems"):
         smotions.append("<smotion mode='remd'> <remd> <stride> 5 </stride> </remd> </smotion>")
     smotion = "".join(smotions)
     if len(smotions) > 1:
@@ -208,6 +203,7 @@ def write_input(combination: Combination, n_steps: int, part: int = 0, socket: s
         *fields,
         *(_write_system(combination, state, k) for k, state in enumerate(states)),
         smotion,
+        f"<?quorum-swaps learn='{_LEARNING_STEPS}'?>" if combination.moves == "learned" else "",
         "</simulation>\n",
     ]
     return "\n".join(parts)
@@ -240,12 +236,6 @@ def write_files(combination: Combination, folder: Path) -> None:
         _write_frames(folder / "frames.xyz", springs.SITES_A + noise_A)
 
 
-def make_environment() -> dict[str, str]:
-    """Return an environment in which a child can import the model."""
-    paths = filter(None, [os.environ.get("PYTHONPATH"), str(_HERE.parent)])
-    return {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
-
-
 def prolong_restart(folder: Path, n_steps: int) -> None:
     """Double the number of steps in the file RESTART, from half of `n_steps`."""
     before, after = (f"<total_steps>{x}</total_steps>" for x in (n_steps // 2, n_steps))
@@ -256,14 +246,17 @@ def prolong_restart(folder: Path, n_steps: int) -> None:
 
 def _run_input(combination: Combination, name: str, folder: Path, socket: str) -> None:
     """Run an input, together with the clients that it needs."""
-    is_plain = combination.program == "i-pi" or combination.mistake == "two-models"
+    has_two_models = combination.mistake.startswith("two-models")
+    is_plain = combination.program == "i-pi" or has_two_models
     commands = [["i-pi", name] if is_plain else ["quorum", "i-pi", name]]
-    scales = [1, 1.3] if combination.mistake == "two-models" else [1]
+    scales = [1, 1.3] if has_two_models else [1]
     for k, scale in enumerate(scales if socket else []):
-        (folder / f"members{k}.py").write_text(_MEMBERS_FILE.format(scale=scale))
+        (folder / f"members{k}.py").write_text(ase_runs.MEMBERS_FILE.format(scale=scale))
         model = ["--model", f"members{k}.py", "--template", "start.xyz", "--wait", "600"]
         commands.append(["quorum", "client", "--unix", socket, *model])
-    plan.finish_programs(*(plan.start_program(x, folder, make_environment()) for x in commands))
+    plan.finish_programs(
+        *(plan.start_program(x, folder, plan.make_environment()) for x in commands)
+    )
 
 
 def simulate(combination: Combination, folder: Path) -> None:
@@ -277,6 +270,9 @@ def simulate(combination: Combination, folder: Path) -> None:
     if combination.stages == "restart":
         prolong_restart(folder, n_steps)
         _run_input(combination, "RESTART", folder, socket)
+    if combination.files == "scored":
+        ase_runs.score_frames("run0.pos_0.xyz", folder)
+    biases.spoil_files(combination, folder)
 
 
 def solve(combination: Combination, state: State) -> list[dict[str, float]]:
@@ -296,6 +292,8 @@ def _list_options(combination: Combination) -> list[str]:
         words = ["run0.out", "--temperature", combination.temperature]
         if combination.forces != "single":
             words += ["--committee", *(f"run0.members_{k}" for k in range(int(combination.beads)))]
+    elif combination.files == "scored":
+        words = ["run.extxyz", "--temperature", combination.temperature]
     elif plan.repeats_temperature(combination):
         words += ["--temperature", combination.temperature]
     if combination.stages == "pooled":
@@ -313,11 +311,9 @@ def _ask_states(
     if combination.files == "positions":
         beads = range(int(combination.beads) if len(states) == 1 else 1)
         trajectory = ["--trajectory", *(f"{x}run0.pos_{k}.xyz" for x in prefixes for k in beads)]
-        functions = ["spread", "unlike"] if combination.moves == "swaps" else ["spread"]
-    if combination.moves == "swaps":  # the frames show that atoms were swapped
-        words, trajectory = [*words, *trajectory], []
+        functions = ["spread", "unlike"] if combination.moves != "none" else ["spread"]
     columns = ["energy", "volume"] if states[0].edges else ["energy"]
-    handover = plan.Handover(words, columns, trajectory, functions)
+    handover = plan.Handover(words, columns, trajectory, functions, combination.files != "scored")
     return plan.list_questions(combination, handover, states, solve)
 
 

@@ -150,7 +150,7 @@ def write_observables(combination: Combination) -> tuple[list[str], list[str]]:
         columns += ["vol", "press"]
     if combination.moves != "none":
         columns += ["f_mc[*]"] if combination.moves == "sgcmc" else ["f_mc[1]", "f_mc[2]"]
-    if combination.bias != "none":
+    if combination.bias != "none" and combination.bias_script == "plain":
         columns.append("f_bias")
     if combination.forces != "single":
         columns += ["c_e1", "c_e2", "c_e3"]
@@ -185,11 +185,11 @@ def write_dynamics(combination: Combination, kelvin: str, pressure: str, seed: s
     # The cell then has a period of 300 fs, which the rows do not alias to a slow motion.
     piston_ps = np.sqrt(500 / float(combination.temperature) * 10 / (_count_atoms(combination) + 1))
     coupling = f"{pressure} {pressure} {piston_ps * ps:.4g}"
-    free = {"xy": ["x", "y"], "berendsen": ["iso"]}.get(
+    free = {"xy": ["x", "y"], "berendsen": ["iso"], "piston": ["iso"]}.get(
         combination.barostat, [combination.barostat]
     )
     edges = " ".join(f"{x} {coupling}" for x in free)
-    has_piston = combination.barostat not in ("none", "berendsen")
+    has_piston = combination.barostat not in ("none", "berendsen", "piston")
     baths = {
         "langevin": f"langevin {target} {0.1 * ps:g} {seed}",
         "langevin-zero": f"langevin {target} {0.1 * ps:g} {seed} zero yes",
@@ -214,6 +214,10 @@ def write_dynamics(combination: Combination, kelvin: str, pressure: str, seed: s
     if combination.barostat == "berendsen":
         modulus = 20 * UNITS[combination.units].GPa
         lines.append(f"fix box all press/berendsen {edges} modulus {modulus:g}")
+    if combination.barostat == "piston":
+        lines.append(f"fix box all press/langevin {edges} temp {target} {seed}")
+    if mistake == "stopped-rotation":
+        lines.append("fix still all momentum 1 linear 1 1 1 angular")
     if thermostat in _MOVE_THE_CENTRE:
         lines.append("compute_modify thermo_temp extra/dof 0")
     if thermostat == "csld":
@@ -299,8 +303,13 @@ def _write_job(combination: Combination, part: int, is_continued: bool) -> list[
     lines += write_potential(combination) + definitions
     if combination.stages == "melted-first":
         lines += ["min_style sd", "minimize 0 0 5 50"]
-    lines += _write_fixes(combination, "$T")
-    lines += write_bias(combination, f"plumed.{part}.dat", str(cluster.RESTRAINT_A))
+    fixes = _write_fixes(combination, "$T")
+    bias = write_bias(combination, f"plumed.{part}.dat", str(cluster.RESTRAINT_A))
+    lines += bias + fixes if combination.bias_script == "early" else fixes + bias
+    if combination.bias == "energy" and combination.mistake != "own-bias-in-energy":
+        lines.append("fix_modify bias energy no")
+    if combination.mistake == "no-virial":
+        lines.append("fix_modify bias virial no")
     if combination.mistake == "viscous":
         lines.append(f"fix drag guests viscous {0.02 * units.eV * units.ps:g}")
     if combination.mistake == "heat":
@@ -325,6 +334,8 @@ def _write_job(combination: Combination, part: int, is_continued: bool) -> list[
 
 def _write_fixes(combination: Combination, kelvin: str) -> list[str]:
     pressure = f"{plan.PRESSURE_GPA * UNITS[combination.units].GPa:.10g}"
+    if combination.mistake == "two-pressures":
+        pressure = f"$({pressure}*(1+v_replica))"
     dynamics = write_dynamics(combination, kelvin, pressure, "${seed}")
     return dynamics + write_moves(combination, kelvin, "${seed}")
 
@@ -387,6 +398,7 @@ def simulate(combination: Combination, folder: Path) -> None:
         return
     for command in commands:
         plan.run_program(command, folder, env)
+    biases.spoil_files(combination, folder)
 
 
 def solve(combination: Combination, state: State) -> list[dict[str, float]]:
@@ -417,6 +429,8 @@ def list_questions(combination: Combination) -> list[plan.Question]:
     trajectory = [] if combination.files == "energies" else ["--trajectory", *dumps]
     functions = ["radius"] if trajectory and combination.thermostat != "no-dynamics" else []
     handover = plan.Handover(words, list_quantities(combination), trajectory, functions)
+    is_late = combination.bias_fix == "plumed" and combination.bias != "energy"
+    handover = handover._replace(knows_energy=not is_late or combination.bias_script == "plain")
     if combination.exchange != "none":  # the logs of `temper` are reweighted from one temperature
         handover = handover._replace(origin=("--temperature", combination.temperature))
     states = list_states(combination)

@@ -49,13 +49,16 @@ class Handover(NamedTuple):
     trajectory: list[str]  # further words for the `functions`
     functions: list[str]  # of geometry.py
     knows_pressure: bool = True
+    knows_energy: bool = True  # False if a bias of the step before is in it, and in no file
     origin: tuple[str, ...] = ()  # further words for --at-temperature
 
 
 def list_states(combination: Combination, chemical_potential_eV: float) -> list[State]:
     """Return the states that a run samples, from the first one on."""
-    edges = {"none": "", "aniso": "xyz", "berendsen": "iso"}
-    arrangements = {"none": "one", "swaps": "canonical"}.get(combination.moves, "semi-grand")
+    edges = {"none": "", "aniso": "xyz", "berendsen": "iso", "piston": "iso"}
+    arrangements = {"none": "one", "swaps": "canonical", "learned": "canonical"}.get(
+        combination.moves, "semi-grand"
+    )
     first = State(
         float(combination.temperature),
         0.0 if combination.barostat == "none" else PRESSURE_GPA,
@@ -134,6 +137,9 @@ def list_questions(
     def name(*observables: str) -> list[str]:
         return [word for x in observables for word in ("--observable", x)]
 
+    if not handover.knows_energy:
+        others = [x for x in handover.columns if x != "energy"]
+        return [ask(each, others, states), ask(name("pe"), ["energy"], states, may_refuse=True)]
     questions = [ask(each, handover.columns, states)]
     if handover.functions:
         functions = name(*(f"{GEOMETRY}:{x}" for x in handover.functions))
@@ -158,6 +164,12 @@ def list_questions(
             ask([*each, *name(*moduli)], moduli, states, has_fixed_edge or lacks_pressure)
         )
     return questions
+
+
+def make_environment() -> dict[str, str]:
+    """Return an environment in which a child can import the model."""
+    paths = filter(None, [os.environ.get("PYTHONPATH"), str(GEOMETRY.resolve().parents[1])])
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
 
 
 def start_program(words: Sequence[str], folder: Path, env: Environment = None) -> Popen[str]:

@@ -25,6 +25,7 @@ class Combination(NamedTuple):
     units: str = "metal"
     bias_unit: str = "ev"
     bias_fix: str = "quorum"
+    bias_script: str = "plain"
     options: str = "needed"
     stride: str = "dense"
     files: str = "energies"
@@ -122,6 +123,26 @@ TABLE: dict[str, dict[str, Choice]] = {
         "leaking-edges": _choice(  # <hfix> with BAOAB
             1, "i-pi", f"{_FOREIGN} drift", barostat="xy z", beads="1", **_NO_BIAS, **_ONE_RUN
         ),
+        "two-models-for-two-systems": _choice(
+            8, "client", "unsupported", beads="1", barostat="none", stages="one", exchange="systems"
+        ),
+        "no-virial": _choice(
+            3, "lammps", "unsupported", bias="restraint colvar", barostat="iso aniso z"
+        ),
+        "stopped-rotation": _choice(
+            1.5, "lammps", "unsupported", thermostat="nose-hoover svr", fixed="none", **_PLAIN_RUN
+        ),
+        "chosen-rows": _choice(2, "lammps", "unsupported", bias="colvar", stages="one"),
+        "lost-input": _choice(2, "lammps i-pi", "unsupported", bias="colvar", stages="one"),
+        "own-bias-in-energy": _choice(1.5, "lammps", "unsupported", bias="energy"),
+        "two-pressures": _choice(1.5, "lammps", _ENSEMBLE, exchange="temper", barostat="iso aniso"),
+        # the user does not say that the thermostat is canonical, and nothing shows it
+        "no-evidence": _choice(
+            3, "ase", "unsupported", files="no-momenta", thermostat="langevin baoab svr"
+        ),
+        "single-precision": _choice(
+            3, "ase", _ENSEMBLE, moves="swaps", forces="single", barostat="none"
+        ),
         "frozen-centroids": _choice(1, "i-pi", _ENSEMBLE, beads="2 4", fixed="none", **_PLAIN_RUN),
     },
     "exchange": {
@@ -131,6 +152,9 @@ TABLE: dict[str, dict[str, Choice]] = {
             1, "lammps", mistake="swaps-under-temper", thermostat=_TEMPERED, **_EXCHANGE
         ),
         "remd": _choice(2, "i-pi", beads="1", **_NO_BIAS, **_EXCHANGE),
+        "systems": _choice(  # two temperatures without exchanges, on one socket
+            4, "client", beads="1", barostat="none", **_NO_BIAS, **_EXCHANGE
+        ),
         "temperatures": _choice(
             9, _EXCHANGERS, bias="none spring restraint force", **_OUR_EXCHANGE
         ),
@@ -150,6 +174,9 @@ TABLE: dict[str, dict[str, Choice]] = {
         "restraint": _choice(2, _LAMMPS, **_PLUMED),
         "colvar": _choice(3, "lammps i-pi", **_PLUMED),
         "kept": _choice(1, "lammps", **_PLUMED),
+        "energy": _choice(  # on PLUMED's ENERGY
+            2.5, "lammps", bias_fix="plumed", barostat="none", fixed="none", **_PLUMED | _ONE_RUN
+        ),
         "spring": _choice(1.5, _LAMMPS, barostat="none", **_PLUMED),
         "spring-without-energy": _choice(1, "lammps", barostat="none", **_PLUMED),
         "force": _choice(3, "i-pi quorum-i-pi", **_PLUMED),  # in <bias>
@@ -160,6 +187,7 @@ TABLE: dict[str, dict[str, Choice]] = {
     "moves": {
         "none": _choice(18),
         "swaps": _choice(3, **_MOVES),
+        "learned": _choice(2, "quorum-i-pi", exchange="none", bias="none", fixed="none"),  # chains
         "semi-grand": _choice(2, "lammps ase", **_MOVES),
         "sgcmc": _choice(1, "lammps", exchange="none", thermostat="no-dynamics", **_MOVES),
     },
@@ -169,6 +197,9 @@ TABLE: dict[str, dict[str, Choice]] = {
         "aniso": _choice(2, fixed="none layer"),
         "xy": _choice(1, f"{_LAMMPS} {_IPI}", fixed="none layer"),
         "z": _choice(1.5, f"{_LAMMPS} {_IPI}", fixed="none layer"),
+        "piston": _choice(  # fix press/langevin
+            0.7, "lammps", "unsupported", exchange="none", fixed="none", thermostat="langevin"
+        ),
         "berendsen": _choice(0.7, _LAMMPS, _ENSEMBLE, exchange="none temperatures", fixed="none"),
     },
     "beads": {
@@ -195,9 +226,7 @@ TABLE: dict[str, dict[str, Choice]] = {
             mistake="none",
             **_ONE_RUN,
         ),
-        "berendsen": _choice(
-            1.2, "lammps ase remd", _ENSEMBLE, moves="none", fixed="none", files=_WITH_SETUP
-        ),
+        "berendsen": _choice(1.2, "lammps ase remd", _FOREIGN, moves="none", fixed="none"),
         "rescale": _choice(0.7, "lammps", _ENSEMBLE, moves="none", fixed="none", files=_WITH_SETUP),
         "nve": _choice(
             0.7, "lammps i-pi ase", _ENSEMBLE, fixed="none", files=_WITH_SETUP, **_PLAIN_RUN
@@ -234,7 +263,12 @@ TABLE: dict[str, dict[str, Choice]] = {
     },
     "bias_fix": {
         "quorum": _choice(1),
-        "plumed": _choice(1, "lammps", bias="colvar metad walkers moving", barostat="none"),
+        "plumed": _choice(1, "lammps", bias="colvar energy metad walkers moving"),
+    },
+    "bias_script": {
+        "plain": _choice(2),
+        "no-column": _choice(1, "lammps", bias="colvar energy", options="needed"),  # without f_ID
+        "early": _choice(2, bias_fix="plumed", stages="one"),  # before `timestep`, without f_ID
     },
     # a user also gives the right --bias-unit or --temperature, although the files state them
     "options": {"needed": _choice(1), "redundant": _choice(0.7, "lammps i-pi remd")},
@@ -248,7 +282,10 @@ TABLE: dict[str, dict[str, Choice]] = {
         "positions": _choice(4),  # also a trajectory, and an observable of its frames
         "extxyz-dump": _choice(1, "lammps", units="metal", bias="none"),  # as that trajectory
         "no-input": _choice(1, "i-pi", mistake="none", fixed="none", **_PLAIN_RUN),
-        "no-momenta": _choice(1.5, "ase", mistake="none"),
+        "no-momenta": _choice(1.5, "ase", mistake="none no-evidence"),
+        "scored": _choice(  # by `quorum score`
+            2, "ase i-pi", beads="1", forces="mean", mistake="none", **_NO_BIAS, **_ONE_RUN
+        ),
     },
     "length": {"long": _choice(12), "short": _choice(1, mistake="none", stages="one")},
     "temperature": {"420": _choice(1), "500": _choice(1), "600": _choice(1)},
@@ -265,6 +302,9 @@ _JOINT_NEEDS = [
         _split(exchange="temper temper-swaps", barostat="iso aniso xy z"),
         _split(thermostat="nose-hoover"),
     ),
+    # PLUMED scales the forces before it, so the thermostat must come later
+    (_split(bias="energy"), _split(bias_script="early", thermostat="langevin")),
+    (_split(bias_script="early"), _split(bias="colvar energy")),
     # exchanges at sparse rows would alias the undamped vibration of the cell to a slow motion
     (_split(program="remd", barostat="iso aniso xy z"), _split(stride="dense")),
     # a bias gives the springs a second frequency, which a global thermostat does not equilibrate

@@ -22,14 +22,15 @@ _FOR_TYPES = chemical_symbols[1:]  # stand for the types of a dump that names no
 
 
 def add_named_motions(run: Run) -> Run:
-    """Return a run with the motions in its trajectory, unless it shows that atoms vibrate or flow.
+    """Return a run with the motions and swaps in its trajectory, unless it shows them itself.
 
     A file that is missing, damaged or of another run shows nothing.
     """
     known = run.relaxation
     if not known or run.exchange:
         return run
-    if known.shows_motion and all(motion.state != "creeps" for motion in known.motions):
+    may_be_crystal = any(motion.state == "creeps" for motion in known.motions)
+    if known.shows_motion and not (may_be_crystal or known.lacks_counts):
         return run
     for name in run.trajectories[:1] or run.named_trajectories:
         paths = [name] if os.path.isfile(name) else sorted(filter(os.path.isfile, glob.glob(name)))
@@ -37,7 +38,7 @@ def add_named_motions(run: Run) -> Run:
             with suppress(QuorumError), warnings.catch_warnings():
                 warnings.simplefilter("ignore", QuorumWarning)  # the user has not asked for it
                 found = _follow(run, paths, elements)
-                if found.motions != known.motions:
+                if found.motions != known.motions or found.lacks_counts != known.lacks_counts:
                     note = f"the motion of the atoms is judged by {name}"
                     return replace(run, relaxation=found).with_note(note)
                 break
@@ -58,8 +59,9 @@ def _follow(run: Run, paths: list[str], elements: list[str] | None) -> Relaxatio
     survey = Survey(open_files(run, [Trajectory(x, elements=elements) for x in paths])[0], run)
     (volumes,) = compute_many(["volume"], [survey])
     check_same_run(run, survey, volumes, may_evaluate=False)
-    motions = (survey.informed(run.n_beads).relaxation or run.relaxation).motions
-    if elements:
-        names = {symbol: f"type {k}" for k, symbol in enumerate(elements, 1)}
-        motions = tuple(x._replace(name=names.get(x.name, x.name)) for x in motions)
+    found = survey.informed(run.n_beads).relaxation or run.relaxation
+    if not elements:
+        return found
+    names = {symbol: f"type {k}" for k, symbol in enumerate(elements, 1)}
+    motions = tuple(x._replace(name=names.get(x.name, x.name)) for x in found.motions)
     return replace(run.relaxation, motions=motions)

@@ -30,7 +30,8 @@ def judge_rounding(rounding_eV: float, kT_eV: float) -> Reason | None:
         return None
     fact = (
         f"single precision rounds differences of the energy by {rounding_eV:.2g} eV "
-        f"({rounding_eV / kT_eV:.2g} kT; limit {MOST_ROUNDING_KT:g}), which spoils swaps and exchanges"
+        f"({rounding_eV / kT_eV:.2g} kT; limit {MOST_ROUNDING_KT:g}), which spoils swaps and "
+        "exchanges"
     )
     advice = "run the model in float64, or take the energies of free atoms out of it"
     return Reason(Kind.WRONG_ENSEMBLE, fact, advice, "invalid")

@@ -16,7 +16,13 @@ from ..base.arrays import Array
 from ..base.electric import DIPOLE, POLARISABILITY, names_model, shipped_names
 from ..base.files import sha256_of
 from ..errors import QuorumError, warn
-from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file, separate_references
+from .calculators import (
+    AsePotential,
+    JoinedPotential,
+    mace_calculator,
+    members_of_file,
+    separate_references,
+)
 from .compiled import open_file
 from .member_files import as_calculator, results_of, split_ensemble
 from .one_member import Member, OneMember
@@ -122,7 +128,9 @@ def _load_file(
     path: Path, device: str, dtype: str | None, extensions: str | Path | None
 ) -> Potential:
     if path.suffix == ".model":
-        potential: Potential = AsePotential(separate_references(mace_calculator(path, device, dtype)))
+        potential: Potential = AsePotential(
+            separate_references(mace_calculator(path, device, dtype))
+        )
         potential.digest = sha256_of(path)
     elif path.suffix == ".py":
         members, align, files = members_of_file(path)

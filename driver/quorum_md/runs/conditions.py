@@ -11,8 +11,8 @@ from pathlib import Path
 import numpy as np
 
 from ..averages.reweighting import Reweighted
-from ..base.electric import CHARGES
 from ..base.arrays import Array
+from ..base.electric import CHARGES
 from ..base.reasons import Kind, Reason
 from .departures import outside_data
 from .dielectric import CONSTANT, TENSOR

@@ -36,11 +36,11 @@ from . import outputs
 from .clients import add_findings
 from .files import Force, IpiInput, IpiSystem
 from .settings import (
-    has_fixed_shape,
     RELATIVE_DIGITS,
     add_ipi_biases,
     average_orientations,
     find_owners,
+    has_fixed_shape,
     masses_of_input,
     read_swaps,
 )

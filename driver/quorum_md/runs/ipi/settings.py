@@ -236,7 +236,7 @@ def masses_of_input(path: PathLike, prefix: str) -> Masses:
 
 
 def has_fixed_shape(path: PathLike, prefix: str) -> bool:
-    """Return whether an isotropic barostat scales a cell that may be that of a non-cubic crystal."""
+    """Return whether an isotropic barostat scales a cell that is not made of cubes."""
     from ...structures.trajectory import Trajectory
 
     with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
@@ -244,7 +244,9 @@ def has_fixed_shape(path: PathLike, prefix: str) -> bool:
         moving = (x for x in system.iter("dynamics") if x.get("mode") in MOVING_CELL)
         if all(last(x, "barostat").get("mode") not in _ISOTROPIC for x in moving):
             return False
-        numbers = read_numbers(last(system, "cell")) or read_numbers(last(system, "initialize/cell"))
+        numbers = read_numbers(last(system, "cell")) or read_numbers(
+            last(system, "initialize/cell")
+        )
         if len(numbers) == 9:
             return not is_made_of_cubes(np.reshape(numbers, (3, 3)).T)
         if numbers:
