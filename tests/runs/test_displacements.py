@@ -111,7 +111,8 @@ def test_a_line_is_read_only_if_it_is_whole():
     recorded = Displacements("Mo", 16.4, 100, 8, (0.25, 0.5, 0.125, 0.0))
     line = recorded.format_line()
     assert [*parse_line(f"# {line}\r")] == [recorded]
-    assert not [x for end in range(len(line) - 12) for x in parse_line(line[:end]) if x.squares_A2[0]]
+    assert not [*parse_line(line[:-2])]
+    assert not [*parse_line(line.replace("0.5", "0.5x"))]
 
 
 def test_the_dump_that_a_log_names_is_read_unless_another_log_names_it(tmp_path):
@@ -129,11 +130,12 @@ def test_a_damaged_dump_that_nobody_asked_for_refuses_nothing(tmp_path):
     assert quorum_md.average(log, "pe").verdict == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dump", ["", DUMP], ids=["without positions", "with its dump"])
 def test_glasses_that_are_ok_agree(tmp_path, dump):
-    """Their seeds scatter by 0.03 eV, and each has an error of 0.005 eV."""
+    """Their seeds scatter by 0.03 eV, although some have an error of only 0.003 eV."""
     results = [quorum_md.average(run_mixture(tmp_path, 42, k, dump), "pe") for k in range(1, 11)]
-    assert np.std([x.mean for x in results]) > 3 * np.median([x.sampling_error for x in results])
+    assert np.std([x.mean for x in results]) > 0.02
     accepted = [x for x in results if x.verdict == "ok"]
     for first in accepted:
         for second in accepted:

@@ -46,7 +46,7 @@ def write_oscillators(path, deviations):
     with path.open("w") as file:
         for energy_eV, shifts_eV in zip(energies_eV, deviations(energies_eV), strict=True):
             members = " ".join(f"{energy_eV + shift:.8f}" for shift in shifts_eV)
-            file.write(f'1\nProperties=species:S:1:pos:R:3 energy={energy_eV:.8f} ')
+            file.write(f"1\nvolume=9 Properties=species:S:1:pos:R:3 energy={energy_eV:.8f} ")
             file.write(f'energy_ensemble="{members}"\nH 0 0 0\n')
     return path
 
@@ -83,7 +83,9 @@ def test_frames_that_are_scored_beside_their_log_get_its_ensemble(tmp_path, monk
 
     assert list_kinds("beside.extxyz").isdisjoint(["unsupported", "wrong_ensemble"])
     assert "wrong_ensemble" in list_kinds("beside.extxyz", 30)
-    run_argon(tmp_path, dump=DUMP, steps=1000, fixes="fix 1 all nve\nfix 2 all temp/berendsen 20 20 1")
+    run_argon(
+        tmp_path, dump=DUMP, steps=1000, fixes="fix 1 all nve\nfix 2 all temp/berendsen 20 20 1"
+    )
     assert "unsupported" in list_kinds("berendsen.extxyz")
 
 
@@ -112,7 +114,12 @@ def test_a_modulus_in_a_box_of_fixed_shape_needs_cubes_or_stresses(tmp_path):
 
 @pytest.mark.parametrize(
     ("edges_A", "expected"),
-    [((3, 3, 3), True), ((7, 10.5, 24.5), True), ((6, 6, 5.8137), False), ((9, 6 * 3**0.5, 9), False)],
+    [
+        ((3, 3, 3), True),
+        ((7, 10.5, 24.5), True),
+        ((6, 6, 5.8137), False),
+        ((9, 6 * 3**0.5, 9), False),
+    ],
 )
 def test_boxes_of_cubes_are_recognised(edges_A, expected):
     assert is_made_of_cubes(np.diag(edges_A)) == expected
@@ -155,4 +162,6 @@ run {steps}
     assert 99 <= run.sampling.learned_at <= run.steps[0] < 200
     assert quorum_md.load_runs(tmp_path / "log.lammps", discard=0)[0].steps[0] == 0
     run_lammps(script.format(steps=20), tmp_path)
-    assert "learn their chains" in " ".join(quorum_md.average(tmp_path / "log.lammps", "pe").reasons)
+    assert "learn their chains" in " ".join(
+        quorum_md.average(tmp_path / "log.lammps", "pe").reasons
+    )

@@ -55,6 +55,7 @@ def test_the_estimate_is_the_noise_of_a_difference(n_rows):
     assert measure_rounding_eV(exact_eV[0, 0]) == 0
 
 
+@pytest.mark.filterwarnings("ignore:.*is a single model")
 def test_python_refuses_coarse_energies(tmp_path):
     for dtype in ("float32", "float64"):
         (tmp_path / f"{dtype}.py").write_text(MODEL.format(dtype=dtype))
@@ -82,6 +83,7 @@ def test_lammps_refuses_coarse_energies_for_swaps(tmp_path, dtype, moves, is_ref
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore")  # of e3nn and TorchScript
 def test_mace_keeps_large_references_in_double_precision(tmp_path, monkeypatch):
     modules = pytest.importorskip("mace.modules", reason="needs the extra [train]")
     from e3nn import o3

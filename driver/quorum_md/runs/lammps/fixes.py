@@ -183,9 +183,7 @@ def _check_kspace(script: Script) -> Iterator[Unsupported]:
     of_kspace = {x: y for fix in adapting for x, y in pairwise(fix.args)}.get("kspace", "1")
     factors = {number_of(x, script.variables) or x for x in (factor, of_kspace)}
     if len(factors) > 1:
-        fact = (
-            f"hybrid/scaled gives quorum the factor {factor}, but kspace has {of_kspace}"
-        )
+        fact = f"hybrid/scaled gives quorum the factor {factor}, but kspace has {of_kspace}"
         yield Unsupported("kspace", fact, "give `fix adapt 1 kspace` the same variable")
 
 
