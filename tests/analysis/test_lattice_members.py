@@ -73,7 +73,7 @@ def write_run(path, width=0.5, of_mean=0.0, of_members=0.0, kelvin=KELVIN, n_fra
 
 
 def load(path, kelvin=KELVIN):
-    return quorum_md.load_runs(path, temperature_K=kelvin, discard=0)[0]
+    return quorum_md.load_runs(path, temperature_K=kelvin, discard=0, harmless=["thermostat"])[0]
 
 
 def get_unlike(result, values):

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from . import biases, report, survey
+from . import biases, lammps_runs, report, survey
 from .table import TABLE, Combination, is_valid
 
 pytestmark = pytest.mark.skipif(
@@ -31,3 +31,10 @@ def test_an_energy_that_holds_its_own_bias_is_not_ok(tmp_path):
     scores = score(ON_ENERGY._replace(mistake="own-bias-in-energy"), tmp_path / "run")
     assert {x.outcome for x in scores} == {report.Outcome.RIGHTLY}
     assert "energy no" in scores[0].remark
+
+
+def test_rows_that_are_paired_by_another_clock_are_refused(tmp_path):
+    survey.simulate(EARLY, tmp_path / "run")
+    question = lammps_runs.list_questions(EARLY)[0]
+    wrong = question._replace(words=[*question.words, "--timestep", "0.5"])
+    assert "does not follow PotEng" in survey.ask(wrong, tmp_path / "run")["refusal"]

@@ -21,11 +21,15 @@ SOUND = {
     "LAMMPS, semi-grand": Combination(moves="semi-grand", fixed="layer"),
     "i-PI with beads": Combination("i-pi", beads="2", files="positions"),
     "quorum remd": Combination("remd", exchange="windows", bias="spring"),
+    "i-PI, scored": Combination("i-pi", files="scored"),
+    "learned chains": Combination("quorum-i-pi", moves="learned"),
     "ASE with swaps": Combination("ase", moves="swaps", thermostat="svr", files="positions"),
 }
 UNSOUND = {
     "temp/berendsen": Combination(thermostat="berendsen"),
     "viscous": Combination(mistake="viscous"),
+    "single precision": Combination("ase", "single-precision", moves="swaps", forces="single"),
+    "different models": Combination("client", "two-models-for-two-systems", "systems"),
 }
 
 
@@ -62,7 +66,7 @@ def test_the_trajectories_of_two_states_are_not_taken_for_two_beads(tmp_path):
 
 
 @pytest.mark.parametrize("name", UNSOUND)
-def test_an_unsound_run_is_refused_or_doubted_for_its_fix(name, tmp_path):
+def test_an_unsound_run_is_refused_or_doubted_for_its_cause(name, tmp_path):
     scores = score(UNSOUND[name], tmp_path / "run")
     assert {x.outcome for x in scores} == {report.Outcome.RIGHTLY}
     assert all(name in x.remark for x in scores)

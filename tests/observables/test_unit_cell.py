@@ -167,13 +167,13 @@ def test_a_crystal_that_turns_tetragonal_during_the_run():
     assert np.isfinite(found[:200]).all() and np.isnan(found[250:]).all()
 
 
-def test_a_barostat_that_keeps_the_shape_is_noted():
+def test_a_barostat_that_keeps_the_shape_is_doubted():
     rng, images = np.random.default_rng(8), [CELLS["hcp"].repeat(3) for _ in range(5)]
     for size in (1, 3):
         for atoms in images:
             atoms.set_cell(atoms.cell[:] * rng.normal(1, 0.005, size), scale_atoms=True)
         notes = RECIPES["c/a"](frames_of(images), "hcp").notes
-        assert any("keeps the shape" in note for note in notes) == (size == 1)
+        assert any(note.kind == "strained" for note in notes) == (size == 1)
 
 
 def test_cell_with_both_errors_in_formulas_and_figures(tmp_path, monkeypatch):

@@ -9,6 +9,7 @@ import biased_dimer as dimer
 from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.analysis.loading import load_runs
 from quorum_md.errors import QuorumError, QuorumWarning
+from quorum_md.runs.ensemble_checks import vouch_for_settings
 
 EXACT = {"pe": dimer.exact(dimer.potential_eV), "v_r": dimer.exact(lambda r: r)}
 LATE = "plumed plumedfile plumed.dat"
@@ -28,10 +29,11 @@ def _in_folder(tmp_path, monkeypatch):
 
 
 def freed(run, text, bias, *, unit="ev", discard="auto", **log):
-    """Write the log of a run and a COLVAR, and read them."""
+    """Write the log of a run and a COLVAR, and read them. Only the data can show a change."""
     Path("COLVAR").write_text(text)
     path = dimer.write_log(Path("log.lammps"), run, **log)
-    return load_runs(path, bias=bias, bias_unit=unit if bias else None, discard=discard)[0]
+    (found,) = load_runs(path, bias=bias, bias_unit=unit if bias else None, discard=discard)
+    return vouch_for_settings([found], [x.name for x in found.sampling.unsupported])[0]
 
 
 def z_scores(run):

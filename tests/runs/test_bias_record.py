@@ -83,7 +83,11 @@ def test_no_unit_is_assumed_for_a_colvar_of_an_unknown_input(runs, text):
         Path("plumed.dat").write_text(text)
     with pytest.raises(QuorumError, match="got no unit"):
         load_runs(log, bias="COLVAR:b.bias")
-    assert_exact(load_runs(log, bias="COLVAR:b.bias", bias_unit="ev")[0])
+    options = {"bias": "COLVAR:b.bias", "bias_unit": "ev"}
+    if not text:  # the restraint may have moved
+        assert kinds(load_runs(log, **options)[0]) == ["unsupported"]
+        options["harmless"] = ["plumed"]
+    assert_exact(load_runs(log, **options)[0])
 
 
 def test_a_column_of_lammps_is_in_one_of_its_units(runs):
@@ -232,8 +236,8 @@ def test_stored_biases_of_other_versions():
         Source.FIX,
         Source.IPI,
     ]
-    newer = json.dumps(json.loads(stored["bias_details"]) | {"version": 2})
-    with pytest.raises(QuorumError, match="has version 2, expected 1 at most"):
+    newer = json.dumps(json.loads(stored["bias_details"]) | {"version": 3})
+    with pytest.raises(QuorumError, match="has version 3, expected 2 at most"):
         decode_biases(stored | {"bias_details": newer}, "new.h5")
 
 
@@ -266,7 +270,7 @@ def write_ipi(run, action, smotion=UPDATES, weights="", units=UNITS, time_ps=1.0
         (METAD, UPDATES, ["changing_bias"]),
         (METAD, "", []),  # nothing tells PLUMED to add hills
         ("ABMD ARG=d TO=3 KAPPA=1", UPDATES, ["unsupported"]),
-        ("INCLUDE FILE=missing.dat", UPDATES, ["changing_bias"]),
+        ("INCLUDE FILE=missing.dat", UPDATES, ["unsupported", "changing_bias"]),
     ],
 )
 def test_the_input_of_ffplumed_tells_what_grows(runs, action, smotion, expected):

@@ -13,7 +13,7 @@ from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
 from quorum_md.runs.conditions import Trait
 from quorum_md.runs.lammps import load_run
-from quorum_md.runs.lammps.script import Script, after
+from quorum_md.runs.lammps.script import CHARGES, Script, after
 from quorum_md.units import thermal_energy_eV
 
 RUN = ipi_like.harmonic_run(200)
@@ -36,6 +36,12 @@ WALL = "fix w all wall/region ball harmonic 1 1 2\n"
 
 # for the name that --harmless takes: commands that are unsupported, and a sound variant
 CASES = [
+    (
+        "kspace",
+        f"{NVT}variable s equal 0.5\npair_style hybrid/scaled v_s quorum m.pt 1 zero 5\n{CHARGES}\n"
+        "kspace_style pppm 1e-5\nfix k all adapt 1 kspace v_t\nvariable t equal 0.7",
+        ("kspace v_t", "kspace v_s"),
+    ),
     ("momentum", NVT + "fix m low momentum 1 linear 1 1 1", ("m low", "m all")),
     ("momentum", f"{NVE}{BATH}{HOLD}fix m all momentum 1 linear 1 1 1", (HOLD, "")),
     (

@@ -55,7 +55,7 @@ def write_oscillators(path, deviations):
     ("deviations", "observable", "kinds"),
     [
         (lambda x: np.outer(x**0, [-0.1, 0.1]), "energy", []),
-        (lambda x: np.outer(x**0, [-0.1, 0.1]), "heat_capacity", ["unsupported"]),
+        (lambda x: np.outer(x, [-0.01, 0.01]), "heat_capacity", ["unsupported"]),
         # the members differ in stiffness, so half of their energies follows from fluctuations
         (lambda x: np.outer(x - x.mean(), [-0.03, 0.03]), "energy", ["unsupported"]),
     ],

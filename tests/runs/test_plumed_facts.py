@@ -116,3 +116,16 @@ def test_all_modules_of_biases_are_in_the_table():
     names = "OPES_EXPANDED VES_LINEAR_EXPANSION EDS DRR FISST MAZE_OPTIMIZER_BIAS FUNNEL LOGMFD"
     assert all(name in ACTIONS and applies_forces(name) for name in names.split())
     assert all(re.fullmatch(r"[A-Z][A-Z0-9_]*", name) for name in ACTIONS)
+
+
+@pytest.mark.parametrize(
+    ("columns", "bias", "acts"),
+    [("d", "", False), ("d.bias", "", True), ("d", "RESTRAINT ARG=d AT=1 KAPPA=1", True)],
+)
+def test_an_unknown_action_with_a_printed_value_is_a_variable(tmp_path, columns, bias, acts):
+    text = f"d: MY_ACTION ATOMS=1,2\n{bias}\nPRINT ARG=* FILE=COLVAR\n"
+    before = facts(tmp_path, text)
+    (tmp_path / "COLVAR").write_text(f"#! FIELDS time {columns}\n0 1\n")
+    after = facts(tmp_path, text)
+    assert any(action.name == "MY_ACTION" for action in after.actions) == acts
+    assert after.digest == before.digest

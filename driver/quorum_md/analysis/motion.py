@@ -226,6 +226,8 @@ class Survey(Watched):
             run = replace(run, doubts=(*run.doubts, reason))
         if run.exchange or not (relaxation := run.relaxation):  # see `along_replicas`
             return run
+        if Trait.OPEN_BOUNDARY in run.traits:
+            relaxation = replace(relaxation, may_be_glass=False)
         is_long = len(path.steps) >= FEWEST_ROWS and path.spans(relaxation.n_steps)
         if np.isnan(relaxation.swaps) and is_long and relaxation.lacks_counts:
             relaxation = replace(relaxation, swaps=path.changes.sum() / first.n_atoms)

@@ -38,9 +38,9 @@ def add_named_motions(run: Run) -> Run:
             with suppress(QuorumError), warnings.catch_warnings():
                 warnings.simplefilter("ignore", QuorumWarning)  # the user has not asked for it
                 found = _follow(run, paths, elements)
+                run = replace(run, relaxation=found)
                 if found.motions != known.motions or found.lacks_counts != known.lacks_counts:
-                    note = f"the motion of the atoms is judged by {name}"
-                    return replace(run, relaxation=found).with_note(note)
+                    return run.with_note(f"the motion of the atoms is judged by {name}")
                 break
     return run
 
@@ -64,4 +64,4 @@ def _follow(run: Run, paths: list[str], elements: list[str] | None) -> Relaxatio
         return found
     names = {symbol: f"type {k}" for k, symbol in enumerate(elements, 1)}
     motions = tuple(x._replace(name=names.get(x.name, x.name)) for x in found.motions)
-    return replace(run.relaxation, motions=motions)
+    return replace(run.relaxation, motions=motions, may_be_glass=found.may_be_glass)

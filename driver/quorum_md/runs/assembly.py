@@ -71,10 +71,12 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
         run = replace(run, doubts=(*run.doubts, reason))
     if len(run.steps) < 2:
         return run
+    may_be_glass = run.sampling.has_momenta and not (is_open or run.exchange)
     spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
     relaxation = Relaxation(
         len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
     )
+    relaxation = replace(relaxation, may_be_glass=may_be_glass)
     return replace(run, relaxation=_relaxation_of(run, relaxation))
 
 

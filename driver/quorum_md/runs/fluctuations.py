@@ -22,6 +22,7 @@ from ..errors import QuorumError
 from ..units import BAR_GPA, ipi_unit
 from .conditions import Trait
 from .dielectric import COMPONENTS, CONSTANT, TENSOR, Dielectric, sources_in
+from .relaxation import Relaxation
 from .sampling import Sampling, find_fixed_edges
 
 if TYPE_CHECKING:
@@ -67,6 +68,10 @@ class Run(Protocol):
     def biases(self) -> tuple[Any, ...]: ...
     @property
     def sampling(self) -> Sampling: ...
+    @property
+    def traits(self) -> frozenset[Trait]: ...
+    @property
+    def relaxation(self) -> Relaxation | None: ...
     def committee_run(self) -> CommitteeRun: ...
 
 

@@ -27,6 +27,7 @@ from .swaps import Turnover, of_median_row, rank_turnover
 _OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
 _TRANSIENT = 0.5  # longest one, over the rest of the run
 _UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
+_UNSEEN_OF_BULK = 200.0  # the same for a run that may be a glass
 _WIDENING = 10.0  # over the number of independent frames, it is added to the factor of an error
 _LONG = 100.0  # independent frames from which errors are not widened
 LEAST_SWAPS = 1.0  # accepted for each atom
@@ -123,6 +124,7 @@ class Relaxation(Restorable):
     where: str = ""  # its state, if runs of several states are pooled: "300 K"
     rarest: Turnover = Turnover()
     is_exchange: bool = False  # motions and `rarest` are then those along a typical replica
+    may_be_glass: bool = False  # it is plain dynamics of a bulk, whose positions would tell
 
     @property
     def lacks_counts(self) -> bool:
@@ -205,13 +207,14 @@ class Relaxation(Restorable):
             yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
     def _unseen(self, frames: float) -> Iterator[Reason]:
-        if not self.shows_motion and frames < _UNSEEN:
+        limit = _UNSEEN_OF_BULK if self.may_be_glass and not self.motions else _UNSEEN
+        if not self.shows_motion and frames < limit:
             fact = (
                 f"there are {frames:.0f} independent frames, and a run that does not show whether "
-                f"atoms vibrate or flow needs {_UNSEEN:.0f}"
+                f"atoms vibrate or flow needs {limit:.0f}"
             )
-            instead = "or give a trajectory of all atoms"
-            yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
+            instead = "or write a trajectory of all atoms" if not self.motions else ""
+            yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=limit / frames)
 
 
 def _widened(result: _Judged, n_independent: float) -> _Judged:

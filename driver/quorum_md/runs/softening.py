@@ -26,7 +26,6 @@ from ..base.arrays import Array
 from ..base.reasons import Kind, Reason, doubted
 from ..units import EV_A3_BAR, ipi_unit
 from .fluctuations import Run, converted
-from .relaxation import Relaxation
 
 _SHARE_OF_EXPANSION = 0.6  # entropy that comes with a larger volume does less harm than the rest
 _ENTROPY_OF_SHAPE_KB = 8.0  # per atom, over the squared ε that follows neither volume nor enthalpy
@@ -46,8 +45,6 @@ class _Crystal(Run, Protocol):
     def n_atoms(self) -> int | None: ...
     @property
     def potentials(self) -> tuple[str, ...]: ...
-    @property
-    def relaxation(self) -> Relaxation | None: ...
 
 
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:

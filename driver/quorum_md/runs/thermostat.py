@@ -7,19 +7,17 @@ computed from them: heat capacities, moduli, other temperatures and a part of ea
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import numpy as np
 
-from ..averages.ensemble import reference_energies
 from ..averages.reweighting import Reweighted
+from ..base.arrays import Array
 from ..base.reasons import Kind, Reason
 from ..base.tables import fluctuates
 from .columns import Observable
+from .fluctuations import Fluctuation, Run
 from .sampling import THERMOSTAT
-
-if TYPE_CHECKING:
-    from .run import Run
 
 KINETIC_COLUMNS = ("KinEng", "kinetic_md", "kinetic", "kinetic_energy")
 # In a scored frame, the temperature at which the input of its run shows a canonical ensemble, or 0
@@ -40,8 +38,18 @@ UNSEEN_FRICTION = Reason(
 )
 
 
+class _Weighted(Run, Protocol):
+    """The further attributes of `run.Run` that are used here."""
+
+    @property
+    def energies_eV(self) -> Array: ...
+    @property
+    def carried(self) -> bool: ...
+    def fluctuation(self, name: str) -> Fluctuation | None: ...
+
+
 def doubt_unseen_thermostat(
-    run: Run, observable: Observable, result: Reweighted
+    run: _Weighted, observable: Observable, result: Reweighted
 ) -> Iterator[Reason]:
     """Yield a reason if a result needs canonical fluctuations, and nothing shows them."""
     if not run.sampling.hides_thermostat or _shows_ensemble(run):
@@ -63,12 +71,12 @@ def _shows_ensemble(run: Run) -> bool:
     return is_canonical or any(column and fluctuates(column) for column in kinetic)
 
 
-def _has_thermal_part(run: Run, observable: Observable, result: Reweighted) -> bool:
+def _has_thermal_part(run: _Weighted, observable: Observable, result: Reweighted) -> bool:
     """Return whether much of a model error comes from the fluctuations of energy and volume."""
     n_frames, n_members = run.energies_eV.shape
     if n_members == 1:
         return False
-    driving_eV = reference_energies(run.energies_eV, run.reference)
+    driving_eV = run.committee_run().driving_eV
     volume = run.table.get(run.roles.volume)
     causes = np.column_stack([driving_eV, *([volume.values] if volume else [])])
     causes = causes - causes.mean(axis=0)

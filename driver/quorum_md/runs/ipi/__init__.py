@@ -39,6 +39,7 @@ from .settings import (
     RELATIVE_DIGITS,
     add_ipi_biases,
     average_orientations,
+    count_all_atoms,
     find_owners,
     has_fixed_shape,
     masses_of_input,
@@ -157,7 +158,7 @@ def load_run(
     run = add_ipi_biases(run, state, inputs.path)
     if inputs.path:
         masses = partial(masses_of_input, os.path.abspath(inputs.path), own.prefix)
-        run = replace(run, n_atoms=inputs.n_atoms(own), masses=masses)
+        run = replace(run, n_atoms=count_all_atoms(inputs, own), masses=masses)
         if has_fixed_shape(inputs.path, own.prefix):
             run = replace(run, traits=run.traits | {Trait.FIXED_SHAPE})
         swaps = read_swaps(inputs, own, Path(properties).parent)

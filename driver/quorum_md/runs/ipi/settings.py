@@ -370,6 +370,15 @@ def read_swaps(inputs: IpiInput, own: IpiSystem, folder: Path) -> SwapHistory | 
     return make_history(chains)
 
 
+def count_all_atoms(inputs: IpiInput, system: IpiSystem) -> int | None:
+    """Return the number of atoms by the trajectory or the start file; None without them."""
+    with suppress(QuorumError, ParseError, ValueError, LookupError):
+        return (
+            inputs.n_atoms(system) or len(_particles(Path(inputs.path), system.prefix)[0]) or None
+        )
+    return None
+
+
 def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
     """Atoms of each element that may swap. Without the start file they get equal shares."""
     with suppress(QuorumError, ParseError, ValueError, LookupError):
