@@ -105,6 +105,8 @@ class Kind(StrEnum):
     FEW_SINGLE_POINTS = auto()
     BIASED_FRAMES = auto()
     FAR_FROM_DFT = auto()
+    UNVISITED_ORDER = auto()
+    UNTESTED_ORDER = auto()
     FAILED_SINGLE_POINTS = auto()
     MIXED_SETTINGS = auto()
     ELECTRONIC_TEMPERATURE = auto()

@@ -29,7 +29,8 @@ from ..runs.run import Run
 from ..units import EV_A3_BAR, ipi_unit
 from .beads import KINETIC, BeadSample, read_beads
 from .frames import RunFrames, driving_model
-from .other_states import Ladder, judge_by_other_states
+from .order import judge_order
+from .other_states import Ladder, judge_by_other_states, locate_beside
 from .results import Verification, Verified, corrected, doubts_on, doubts_on_choice, notes_on
 from .sample import Sample, at_frames, driving_energies_eV
 from .shifts import Barostat, Shift, shift_of_average, shift_of_free_energy, shift_of_kinetic_energy
@@ -166,6 +167,7 @@ def _results(study: Study, n: int | None) -> dict[str, Verified]:
     sample, results = study.sample, {}
     difference = sample.difference(n)
     is_even = sample.extreme_in is None or sample.frames.are_even(sample.rows)
+    doubts_on_order = judge_order(sample)
     for name, target in study.targets.items():
         if target.values is None:
             shift = shift_of_free_energy(difference, sample.kT_eV)
@@ -180,7 +182,7 @@ def _results(study: Study, n: int | None) -> dict[str, Verified]:
         doubts = doubts_on(
             sample, difference, shift, target.of_driving.sampling_error / target.scale
         )
-        doubts += doubts_on_choice(sample)
+        doubts += doubts_on_choice(sample) + doubts_on_order
         shift = Shift(*(target.scale * numbers for numbers in shift))
         origin = target.of_model.origin
         results[name] = corrected(target.of_model, target.of_driving, shift, doubts, origin)
@@ -217,6 +219,8 @@ def study_of(
     averages = compute_model_averages(chosen, names, files)
     sample, run = _sample(chosen, files, model), chosen[0]
     frames = sample.frames
+    if Trait.SWAPS in run.traits or len({x.numbers.tobytes() for x in frames.structures}) > 1:
+        sample.pushed_path = locate_beside(run, "pushed")
     targets = {name: target(frames, chosen, *average) for name, average in averages.items()}
     if isinstance(sample, BeadSample):
         for name in filter(KINETIC.fullmatch, averages):

@@ -182,6 +182,7 @@ _N_PAIR, _N_RADIAL, _L_MAX = 10, 4, 4
 # first Gaussian and cutoff, in distances of nearest neighbours
 _PAIR_RANGE, _TRIPLET_RANGE = (0.75, 2.1), (0.85, 1.55)
 _MOST_KINDS = 4  # with more elements, features do not tell them apart
+_MOST_SWAPPED = 8  # the same in a run with swaps, where the order is at stake
 _SEARCH_A = 5.0  # for the nearest neighbours
 
 # cos^l θ = Σ c u^p u′^p over the monomials p of degree l, with the multinomial coefficients c
@@ -207,9 +208,10 @@ class _Edges(NamedTuple):
 class Features:
     """The features for the elements, and the distance of nearest neighbours, of one structure."""
 
-    def __init__(self, atoms: Atoms) -> None:
+    def __init__(self, atoms: Atoms, has_swaps: bool = False) -> None:
         self._numbers = np.unique(atoms.numbers)
-        self._n_kinds = len(self._numbers) if len(self._numbers) <= _MOST_KINDS else 1
+        self.tells_elements = len(self._numbers) <= (_MOST_SWAPPED if has_swaps else _MOST_KINDS)
+        self._n_kinds = len(self._numbers) if self.tells_elements else 1
         near = _edges(NeighborList(cutoff=_SEARCH_A, full_list=True), atoms)
         nearest_A = np.full(len(atoms), _SEARCH_A)
         np.minimum.at(nearest_A, near.i, near.distances_A)

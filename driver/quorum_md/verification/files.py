@@ -1,6 +1,7 @@
 """Single points from files and folders of results. A file that has failed costs its own point."""
 
 import glob
+import itertools
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ from ..structures.dft_steps import SETTINGS_KEY, format_of_file, mixed_settings
 from ..structures.labels import has_energy, take_results
 from ..structures.read import read_without_options
 from ..structures.training_sets import dpdata_format
+from .order import add_pushed
 from .sample import Sample
 
 _OF_DFT = (*RECORDED_KEYS, PURPOSE, USED_K_POINTS)  # keys in `info` that describe a calculation
@@ -154,7 +156,12 @@ def _distribute(samples: Sequence[Sample], given: Sequence[_Given]) -> None:
     found = [*zip(*(sample.find(frames) for sample in samples), strict=True)]
     pairs = sorted(zip(given, found, strict=True), key=lambda pair: bool(pair[0].failure))
     good = [x for x, places in pairs if any(places) and not x.failure]
-    if unknown := [x for x, places in pairs if not any(places) and not x.failure]:
+    unknown = [x for x, places in pairs if not any(places) and not x.failure]
+    for sample in samples:
+        are_pushed = add_pushed(sample, [x.atoms for x in unknown])
+        good += itertools.compress(unknown, are_pushed)
+        unknown = [x for x, is_pushed in zip(unknown, are_pushed, strict=True) if not is_pushed]
+    if unknown:
         _refuse_or_warn(samples[0], unknown, len(good))
     is_thermal = all(
         (smearing := read_smearing(result.atoms)) and smearing.is_thermal(sample.kT_eV)

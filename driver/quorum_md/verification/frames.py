@@ -18,6 +18,7 @@ from ..models import Potential
 from ..models.built_in import SEEN_KEY
 from ..models.dft.store import matched
 from ..models.load import load_quietly
+from ..models.one_member import OneMember
 from ..models.potential import find_model
 from ..observables import Series, Trajectory
 from ..runs.run import ALLOWED_KT, Run, most_common_stride
@@ -169,6 +170,8 @@ class Model(NamedTuple):
     result_in: Callable[[int], ModelResult]  # takes the row of a frame
     name: str = ""  # of its file, for `quorum fit --fine-tune`; empty if that cannot take it
     fitted_to: frozenset[str] = frozenset()  # digests of its training data, as far as it says them
+    potential: Potential | None = None  # if it can evaluate other structures than the frames
+    zero_eV: float = 0.0  # its energy less that of the run
 
 
 def driving_model(
@@ -204,6 +207,8 @@ def driving_model(
         lambda row: _result(potential, structures[row], member, zero_eV),
         _short(path) if path and can_be_tuned else "",
         _fitted_to(path),
+        potential if member is None else OneMember(potential, member),
+        zero_eV,
     )
 
 

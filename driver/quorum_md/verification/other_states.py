@@ -31,17 +31,18 @@ class Ladder(NamedTuple):
         return [run for run in self.every if run.temperature_K != self.own.temperature_K]
 
 
-def _locate_outcome(run: Run) -> Path:
+def locate_beside(run: Run, word: str) -> Path:
+    """Return the place of a file that belongs to one state, as "log.lammps.WORD-800K.json"."""
     # The table of a record is named after its run, as in "records.h5 (run 1)".
     names = *run.table.files[:1], *run.committee_paths
     file = next((name for name in names if Path(name).is_file()), names[0])
-    return Path(f"{file}.verified-{run.temperature_K:g}K.json")
+    return Path(f"{file}.{word}-{run.temperature_K:g}K.json")
 
 
 def read_outcomes(ladders: Sequence[Ladder]) -> Iterator[tuple[Run, bool]]:
     """Yield the other states that have been verified, and whether their correction has failed."""
     for run in (run for ladder in ladders for run in ladder.list_others()):
-        if (path := _locate_outcome(run)).exists():
+        if (path := locate_beside(run, "verified")).exists():
             outcome = FORMAT.read(path, "remove it, and verify that state again")
             if outcome.get("models") == sorted(run.table.models):
                 yield run, bool(outcome.get("has_failed"))
@@ -57,7 +58,7 @@ def judge_by_other_states(verification: Verification, ladders: Sequence[Ladder])
     for run in (ladder.own for ladder in ladders if ladder.list_others()):
         outcome = {"models": sorted(run.table.models), "has_failed": has_failed}
         try:
-            write_json(_locate_outcome(run), FORMAT.stamped(outcome))
+            write_json(locate_beside(run, "verified"), FORMAT.stamped(outcome))
         except QuorumError as error:
             warn(f"the other states of this run will not know of this verification: {error}")
     outcomes = [*read_outcomes(ladders)]

@@ -4,6 +4,7 @@ import copy
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 
 import numpy as np
 from ase import Atoms
@@ -21,6 +22,8 @@ from ..structures.labels import digest_of
 from ..units import BOLTZMANN_EV_K
 from .difference import Difference, Features, Forces, Point, difference_of
 from .frames import Model, ModelResult, RunFrames
+from .pushed import Pushed
+from .shells import find_shells_A, measure_orders
 
 CONFIG_TYPE = "verify"
 _OF_ENERGY = "energy", "free_energy", "forces", "stress"
@@ -53,6 +56,9 @@ class Sample:
     calculator_name: str = ""  # as in `Reference`
     is_small: bool = False  # it stands for a bulk phase, but is too narrow to have its structure
     supercell: "Sample | None" = None  # frames of several such cells in one box
+    pushed_path: Path | None = None  # of a run with swaps: the file that keeps `pushed`
+    pushed: dict[str, Pushed] = field(default_factory=dict)  # by a digest of their single points
+    pushed_energies_eV: dict[str, float] = field(default_factory=dict)  # of DFT, by their names
     _misses: dict[int, Miss] = field(default_factory=dict)  # of the results with forces, by key
 
     @property
@@ -130,9 +136,10 @@ class Sample:
             )
         rows = [row for row in self.choice if row not in self.points]
         keys = (key for row in rows[: max(0, n - len(self.points))] for key in self.keys(row))
-        return [(key, self._for_dft(key)) for key in keys if self.single(key) is None]
+        return [(key, self.for_dft(key)) for key in keys if self.single(key) is None]
 
-    def _for_dft(self, key: int) -> Atoms:
+    def for_dft(self, key: int) -> Atoms:
+        """Return the structure of a single point as an input of DFT."""
         atoms = self.structure(key)
         state = {name: x for name, x in atoms.info.items() if name != "step"}  # charge and spin
         state.setdefault(ELECTRONIC_TEMPERATURE, round(self.temperature_K, 1))
@@ -245,12 +252,22 @@ class Sample:
 
     @cached_property
     def features(self) -> Features:
-        return Features(self.frames.structures[0])
+        return Features(self.frames.structures[0], has_swaps=self.pushed_path is not None)
 
     @cached_property
     def feature_table(self) -> Array:
         """(M, P) features of all frames, as means over beads. The last is the model's energy."""
         return self._tabulate(self.features)
+
+    @cached_property
+    def shells_A(self) -> Array:
+        """(S,) outer radii of the shells of neighbours."""
+        return find_shells_A(self.frames.structures)
+
+    @cached_property
+    def order_table(self) -> Array:
+        """(M, Q) the chemical order of all frames, as in `Pairs.measure_order`."""
+        return measure_orders(self.frames.structures, self.shells_A)
 
     @cached_property
     def supercell_features(self) -> Array:

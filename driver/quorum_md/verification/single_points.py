@@ -42,8 +42,9 @@ from ..structures.dft_steps import converged_steps, format_of_file
 from ..structures.read import read_frames
 from ..structures.write import write_frames
 from .files import files_among, take
+from .order import list_missing_pushed
 from .results import FEWEST_POINTS, USUAL_POINTS, Verification
-from .sample import Sample
+from .sample import Sample, read_free_energy_eV
 
 # --------------------------------------------------------------------------------------------------
 # The single points of samples in one batch, with spare frames and frames on a finer mesh.
@@ -51,7 +52,8 @@ from .sample import Sample
 # Results of structures, without those that fail. The second argument is the number of failures
 # that need not be repeated.
 Compute = Callable[[Sequence[Atoms], int], list[Atoms]]
-Prepare = Callable[[Sample, int, Atoms], Atoms]  # the input of DFT, from a key and its frame
+# The input of DFT, from a key and its frame. A pushed frame has no key.
+Prepare = Callable[[Sample, int | None, Atoms], Atoms]
 
 _N_SPARE = 2
 _N_FINER = 3
@@ -104,6 +106,25 @@ def fill_samples(
                     sample.add(key, results[name])
                 elif atoms.info[PURPOSE] != FINER_MESH:
                     sample.fail(key, name)
+    _fill_pushed(samples, prepare, compute)
+
+
+def _fill_pushed(samples: Sequence[Sample], prepare: Prepare, compute: Compute) -> None:
+    """Compute the frames that test an order which a run lacks. They follow from its results."""
+    for sample in samples:
+        frames = list_missing_pushed(sample)
+        inputs = [_prepare_point(sample, None, frame, prepare) for frame in frames]
+        results = {x.info[NAME]: x for x in compute(inputs, 0)} if inputs else {}
+        for frame, atoms in zip(frames, inputs, strict=True):
+            if (result := results.get(name_of(atoms))) is not None:
+                sample.pushed_energies_eV[name_of(frame)] = read_free_energy_eV(result)
+
+
+def _prepare_point(sample: Sample, key: int | None, frame: Atoms, prepare: Prepare) -> Atoms:
+    atoms = prepare(sample, key, frame)
+    atoms.info[PURPOSE] = VERIFICATION
+    atoms.info[ELECTRONIC_TEMPERATURE] = frame.info[ELECTRONIC_TEMPERATURE]
+    return atoms
 
 
 def _request(
@@ -111,12 +132,8 @@ def _request(
 ) -> list[tuple[int, Atoms]]:
     """Return the keys and inputs that a sample still needs, with the longest calculations first."""
     n_with_spare = min(n_points + plan.n_spare - len(sample.failed), len(sample.choice))
-    request = []
-    for key, frame in sample.wanted(max(n_points, n_with_spare)):
-        atoms = prepare(sample, key, frame)
-        atoms.info[PURPOSE] = VERIFICATION
-        atoms.info[ELECTRONIC_TEMPERATURE] = frame.info[ELECTRONIC_TEMPERATURE]
-        request.append((key, atoms))
+    wanted = sample.wanted(max(n_points, n_with_spare))
+    request = [(key, _prepare_point(sample, key, frame, prepare)) for key, frame in wanted]
     refined = [] if sample.points else request[: plan.n_finer]
     return [(key, refine_mesh(x)) for key, x in refined if K_POINTS in x.info] + request
 
@@ -235,9 +252,19 @@ def check_request(
 def frames_wanted(
     samples: Sequence[Sample], n: int, results: Any = (), k_points: Sequence[int] = ()
 ) -> list[Atoms]:
-    """The structures that are missing for n single points of each sample, beside `results`."""
+    """The structures that are missing for n single points of each sample, beside `results`.
+
+    Pushed frames follow once the single points that determine them are there.
+    """
     take(samples, results)
-    return [with_mesh(atoms, k_points) for sample in samples for _, atoms in sample.wanted(n)]
+    frames = [atoms for sample in samples for _, atoms in sample.wanted(n)]
+    frames += [
+        x
+        for own in samples
+        if len(own.points) >= min(n, USUAL_POINTS)
+        for x in list_missing_pushed(own)
+    ]
+    return [with_mesh(atoms, k_points) for atoms in frames]
 
 
 def write_inputs(dft: Dft, frames: Sequence[Atoms]) -> Path:
@@ -297,7 +324,7 @@ def verified(
     # -n is the exact number of single points, so there are no spare ones
     plan = BatchPlan(tests_mesh=is_transition and bool(reference.k_mesh))
 
-    def prepare(sample: Sample, key: int, frame: Atoms) -> Atoms:
+    def prepare(sample: Sample, key: int | None, frame: Atoms) -> Atoms:
         return reference.prepare(frame, frame.info)
 
     def run(compute: Compute, labels: str) -> Verification:

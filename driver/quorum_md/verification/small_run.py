@@ -14,6 +14,7 @@ from ..diagram.reference import judge_latent_part
 from ..runs.run import Run
 from ..units import EV_A3_GPA
 from . import averages
+from .order import judge_order
 from .reference_terms import judge_settings, measure_mesh
 from .results import doubts_on, doubts_on_choice
 from .sample import Sample
@@ -137,4 +138,5 @@ class SmallRun:
         shift = shift_of_average(
             target.values, difference, sample.kT_eV, target.share, self._study.barostat
         )
-        return Judged(shift, doubts_on(sample, difference, shift, sampling_error))
+        doubts = doubts_on(sample, difference, shift, sampling_error)
+        return Judged(shift, doubts + judge_order(sample))

@@ -137,10 +137,11 @@ def fill(
     """Give n single points to each sample, whose structures are of the kind beside it."""
     kinds = {id(sample): kind for sample, kind in samples}
 
-    def prepare(sample: Sample, row: int, frame: Atoms) -> Atoms:
+    def prepare(sample: Sample, row: int | None, frame: Atoms) -> Atoms:
         kind = kinds[id(sample)]
         atoms = for_dft(frame, kind)
-        atoms.info |= {"config_type": kind, "held_out": sample.choice.index(row) % _HELD_OUT == 0}
+        is_judge = row is not None and sample.choice.index(row) % _HELD_OUT == 0
+        atoms.info |= {"config_type": kind, "held_out": is_judge}
         return atoms
 
     for sample, _ in samples:
