@@ -7,12 +7,19 @@ import numpy as np
 import pytest
 from ase.build import bulk
 from ase.calculators.lj import LennardJones
-from dft_tools import labelled
+from dft_tools import InProcess, labelled
 
 from quorum_md.models.dft.code import Code
 from quorum_md.models.dft.handover import SCRIPT, write_calculator
-from quorum_md.models.dft.labeller import describe_differences, rank_for_comparison
+from quorum_md.models.dft.labeller import (
+    Labeller,
+    OtherSettings,
+    describe_differences,
+    rank_for_comparison,
+)
+from quorum_md.models.dft.reference import Reference
 from quorum_md.models.dft.settings import read_settings
+from quorum_md.models.dft.store import Store
 
 
 def test_noise_is_told_from_a_change():
@@ -66,3 +73,20 @@ def test_a_structure_goes_only_to_its_own_argument(tmp_path, monkeypatch, given)
     for name, content in write_calculator(given).items():
         (tmp_path / name).write_bytes(content)
     assert runpy.run_path(tmp_path / SCRIPT)["calculator"](bulk("Cu")).parameters.sigma == 2
+
+
+def test_a_command_that_changes_outside_its_files_is_refused(tmp_path):
+    structures = [bulk("Cu", a=3.5 + 0.02 * k) for k in range(6)]
+
+    def label(n, offset_eV):
+        (tmp_path / "settings.py").write_text(f"offset_eV = {offset_eV}\n")  # which nothing names
+        dft = InProcess(tmp_path)
+        reference = Reference(Code(tmp_path, "code {input} {output}"), executor=dft)
+        return Labeller(reference, Store(tmp_path / "run")).label(structures[:n]), dft.inputs
+
+    assert [len(label(n, 0.0)[1]) for n in (2, 2, 4)] == [2, 0, 3]
+    with pytest.raises(OtherSettings, match="the energy by 1 meV per atom"):
+        label(6, 0.001)
+    assert Store(tmp_path / "run").n_done == 4
+    energies_eV = [x.get_potential_energy() for x in label(6, 0.0)[0]]
+    assert energies_eV == pytest.approx([labelled(x).get_potential_energy() for x in structures])

@@ -30,10 +30,10 @@ def make_slurm(tmp_path, monkeypatch):
     assert not [*tmp_path.rglob("failed.txt"), *tmp_path.rglob("attempts.txt")]
 
 
-def label(folder, options="", submits_only=True):
+def label(folder, options="", submits_only=True, structures=STRUCTURES):
     code = Code(folder, f"sbatch {options} dft.sh {{input}} {{output}}")
     reference = Reference(code, submits_only=submits_only)
-    return Labeller(reference, Store(folder / "run")).label(STRUCTURES)
+    return Labeller(reference, Store(folder / "run")).label(structures)
 
 
 def submit(folder, options=""):
@@ -84,3 +84,17 @@ def test_a_lasting_refusal_is_told(tmp_path, make_slurm):
     program.write_text("#!/bin/sh\necho 'sbatch: error: invalid partition specified'; exit 1\n")
     with pytest.raises(NeedsPerson, match="invalid partition"):
         label(tmp_path)
+
+
+def test_a_later_start_submits_one_control_with_its_batch(tmp_path, make_slurm):
+    slurm = make_slurm()
+    more = [bulk("Cu", a=3.7), bulk("Cu", a=3.72)]
+    submit(tmp_path)
+    slurm.end_jobs(calculate)
+    label(tmp_path)
+    for _ in range(2):
+        with pytest.raises(Submitted):
+            label(tmp_path, structures=more)
+        assert len(slurm.pending) == 3
+    slurm.end_jobs(calculate)
+    assert len(label(tmp_path, structures=more)) == 2 and len(slurm.jobs) == 8

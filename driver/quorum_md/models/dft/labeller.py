@@ -1,18 +1,20 @@
 """Results for structures: from the store if it has them, else from the DFT code.
 
-A calculator is known by its results: every start computes one stored structure again. A command
-may wait in a queue, so it does that only if one of its files has changed. During a run, these files
-are watched for both.
+A method is known by its results: every start computes one stored structure again. A command may
+wait in a queue, so this *control* goes into its first batch, unless one of its files has changed.
+During a run, these files are watched for a command and for a calculator.
 """
 
 from __future__ import annotations
 
 import math
+import shutil
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
+from itertools import chain, takewhile
 from pathlib import Path
 from time import sleep
 
@@ -163,6 +165,7 @@ def describe_differences(repeats: Sequence[Atoms], stored: Atoms) -> str:
 _MOST_FAILURES, _FEW_FAILURES = 0.2, 4  # part of all calculations that may fail, or these
 N_ATTEMPTS = 3  # at a calculation that ends without an output
 _N_REPEATS = 3  # of a structure whose new result differs, to measure the noise of a calculator
+_CONTROL = "again-resumed"  # begins the names of the folders of a control, until it is judged
 
 
 class OtherSettings(QuorumError):
@@ -195,6 +198,7 @@ class Labeller:
     def __post_init__(self) -> None:
         self.code = self.reference.code
         self._has_begun = self._has_warned = False
+        self._needs_control = bool(self.code.command and self.store.own)
         self._n_running = 0  # calculations that are begun or queued, and not yet in the store
         self._absurd: dict[str, str] = {}  # faults of results, by name
         self._screened: list[str] = []  # names of the results among which these were sought
@@ -291,12 +295,60 @@ class Labeller:
             names = missing[: int(min(len(missing), self.n_left + extra))]
             self._n_running = len(names)
             try:
-                with closing(self._run({x: wanted[x] for x in names}, n_attempts)) as ended:
+                with closing(self._run_batch({x: wanted[x] for x in names}, n_attempts)) as ended:
                     for name, problem in ended:
                         self._take(name, problem, names)
                         self._n_running -= 1
             finally:
                 self._n_running = 0
+
+    def _run_batch(
+        self, structures: dict[str, Atoms], n_attempts: int
+    ) -> Generator[tuple[str, str], None, None]:
+        """As `_run`, but a control that is due must pass first. Else the batch ends at once."""
+        store = self.store
+        own = rank_for_comparison(store.own) if self._needs_control else []
+        name = f"{_CONTROL}-{own[0].info[NAME]}" if own else ""
+        is_adopted = self.reference.submits_only and (store.calculations / name / INPUT).exists()
+        # a start that only collects batch jobs leaves them to the control that went with them
+        have_begun = all({*store.stamp_of(x)} & {*store.record.digests} for x in structures)
+        if not own or (self.reference.submits_only and have_begun and not is_adopted):
+            yield from self._run(structures, n_attempts)
+            return
+        if not is_adopted:
+            logger.info("command: computing a kept structure again with this batch, to compare")
+            store.forget(name)
+        asked = store.input_of(own[0].info[NAME])
+        repeats = []
+        with closing(self._run({name: asked} | structures, n_attempts)) as ended:
+            early = [*takewhile(lambda outcome: outcome[0] != name, ended)]
+            with suppress(QuorumError, OSError):  # a control that has failed is repeated
+                repeats.append(store.result_of(name))
+            if has_passed := bool(repeats and not describe_differences(repeats, own[0])):
+                self._judge_control(name, repeats, own[0], structures)
+                self._needs_control = is_adopted
+                yield from chain(early, ended)
+        if not has_passed:
+            self._judge_control(name, repeats, own[0], structures)
+            self._needs_control = is_adopted
+
+    def _judge_control(
+        self, name: str, repeats: list[Atoms], kept: Atoms, batch: Collection[str]
+    ) -> None:
+        """Raise `OtherSettings`, and distrust a batch, unless its control gives the kept result."""
+        asked = self.store.input_of(kept.info[NAME])
+        while not repeats or (len(repeats) < _N_REPEATS and describe_differences(repeats, kept)):
+            repeats.append(self.calculate(asked, f"{name}-{len(repeats)}", N_ATTEMPTS))
+        for folder in [*self.store.calculations.glob(f"{name}*")]:
+            shutil.rmtree(folder, ignore_errors=True)
+        if differences := describe_differences(repeats, kept):
+            for other in batch:
+                self.store.distrust(other)
+            raise OtherSettings(
+                f"command: no longer gives the result of {kept.info[NAME]}, but changes "
+                f"{differences}; use the program, modules and environment of the first results, "
+                "or give another folder"
+            )
 
     def missing(self, structures: Sequence[Atoms]) -> list[str]:
         """Names of the calculations of these structures that have neither ended nor failed."""
@@ -472,6 +524,8 @@ class Labeller:
             )
         if changed:
             logger.info(f"{changed}: the result is the same")
+        if not self.reference.submits_only:  # else an earlier start may have computed it
+            self._needs_control = False
 
     def confirm_earlier(self, frames: Sequence[Atoms], where: str) -> None:
         """Make sure, once, that results of another run agree with the settings of DFT."""
