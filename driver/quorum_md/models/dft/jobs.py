@@ -51,12 +51,17 @@ _N_LINES, _N_LOGS, _WIDTH, _END_BYTES = 3, 2, 300, 8000
 _ERROR = re.compile(r"error|abort|not achieved|not converged", re.IGNORECASE)
 
 
-def remove_wave_functions(folder: Path) -> None:
-    """Remove the wave functions in a folder and below it. Links are not followed."""
+def remove_wave_functions(folder: Path, since_s: float) -> None:
+    """Remove the wave functions that were written in or below a folder since a time of its files.
+
+    Older files and links are the user's. Links to folders are not followed.
+    """
     for place, _, names in os.walk(folder):
         for name in filter(_WAVE_FUNCTIONS.fullmatch, names):
+            path = Path(place, name)
             with suppress(OSError):
-                Path(place, name).unlink()
+                if not path.is_symlink() and path.stat().st_mtime >= since_s:
+                    path.unlink()
 
 
 def end_of(path: Path) -> str:
@@ -158,6 +163,8 @@ class Job:
     def run(self) -> str:
         """Bring about `OUTPUT`, unless it is there; returns why that failed, or nothing."""
         with open(self.folder / _LOCK, "a+") as lock:
+            first = STAMP if (self.folder / STAMP).exists() else _LOCK  # of an earlier job, or new
+            since_s = (self.folder / first).stat().st_mtime
             try:
                 self._acquire(lock)
                 problem = "" if self._adopt() else self._attempt(lock)
@@ -171,7 +178,7 @@ class Job:
                 return "stopped"
             (self.folder / _BEGUN).unlink(missing_ok=True)
             if not self.keep_wave_functions:
-                remove_wave_functions(self.folder)
+                remove_wave_functions(self.folder, since_s)
             return problem
 
     def read_submitted(self) -> list[str]:
