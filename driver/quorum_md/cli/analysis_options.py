@@ -162,6 +162,7 @@ def add_verify(parser: Parser, add: Add) -> None:
     add = parser.add_argument_group("DFT and small cells").add_argument
     mesh = "mesh of k-points with Γ, for atoms.info as in `quorum learn`"
     add("--k-points", type=int, nargs=3, default=(), metavar="N", help=mesh)
+    add("--no-spin", action="store_true", help="confirm DFT of Fe, Co or Ni without spin")
     add("--no-tie-lines", action="store_true", help="of a T–x diagram, only the invariant points")
     add("--at-once", type=int, default=1, metavar="N", help="calculations in parallel [1]")
     add("--reuse-process", action="store_true", help="load the calculator once, for a large model")

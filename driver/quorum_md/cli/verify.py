@@ -55,6 +55,7 @@ def run_verify(args: argparse.Namespace) -> int:
                 _write(args, frames, code, files)
                 return 0
             options |= {"n": args.n, "error": args.error, "most": args.most, "tell": tell}
+            options["no_spin"] = args.no_spin
             verification = correct(*inputs, code or files, **options)
     except KeyboardInterrupt:
         tell("interrupted; resume with the same command")

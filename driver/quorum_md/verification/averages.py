@@ -110,6 +110,7 @@ def verify(
     reading: Mapping[str, Any] | None = None,
     per_atom: bool = False,
     per_molecule: str | int | None = None,
+    no_spin: bool = False,
     tell: Callable[[str], None] | None = None,
 ) -> Verification:
     """The averages that DFT would have given for a run, from single points on some of its frames.
@@ -128,6 +129,7 @@ def verify(
             it. Without one, only the energies are compared.
         at_K: the temperature whose runs are verified, if there are several.
         add_to, add_to_trajectories: a larger run of the same state, whose averages get the shifts.
+        no_spin: confirms that DFT is meant to have no spin, although there is Fe, Co or Ni.
         tell: takes a line on the progress.
 
     Raises:
@@ -137,7 +139,9 @@ def verify(
     check_request(dft, n, error, most)
     options = model, at_K, add_to, add_to_trajectories, reading, per_atom, per_molecule
     study = study_of(runs, observables, trajectories, *options)
-    return verified([study.sample], lambda: judged(study), dft, n, error, most, tell)
+    return verified(
+        [study.sample], lambda: judged(study), dft, n, error, most, tell, no_spin=no_spin
+    )
 
 
 def judged(study: Study) -> Verification:

@@ -3,6 +3,7 @@
 import glob
 import itertools
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -10,9 +11,11 @@ from typing import Any, NamedTuple
 
 from ase import Atoms
 
+from ..base.reasons import Reason
+from ..base.text import lines_of
 from ..errors import QuorumError, few, warn
 from ..models.dft.electrons import RECORDED_KEYS, WIDTH_SETTINGS, read_smearing, record_output
-from ..models.dft.inputs import PURPOSE, USED_K_POINTS
+from ..models.dft.inputs import FINER_MESH, PURPOSE, USED_K_POINTS, describe_k_points
 from ..models.dft.jobs import INPUT
 from ..structures.dft_outputs import failure_of, has_result
 from ..structures.dft_steps import SETTINGS_KEY, format_of_file, mixed_settings
@@ -24,6 +27,11 @@ from .sample import Sample
 
 _OF_DFT = (*RECORDED_KEYS, PURPOSE, USED_K_POINTS)  # keys in `info` that describe a calculation
 _OF_RESULTS = (".extxyz", ".xyz", ".traj")  # in a folder, these count if they have energies
+# the k-points in an OUTCAR, in vasprun.xml, and in the outputs of pw.x, FHI-aims and CP2K
+_K_POINTS = re.compile(
+    r"(?:NKPTS =|name=\"divisions\" *>|number of k points=|Found k-point grid:"
+    r"|BRILLOUIN\| K-Point grid)((?: +\d+)+)"
+)
 
 
 class _Given(NamedTuple):
@@ -173,6 +181,8 @@ def _distribute(samples: Sequence[Sample], given: Sequence[_Given]) -> None:
     doubts = mixed_settings([x.atoms for x in good], [x.file for x in good], ignored)
     for sample in samples:
         sample.doubts += doubts
+    for k, sample in enumerate(samples):
+        sample.doubts += _judge_k_points([x for x, at in pairs if at[k] and not x.failure])
     for own, places in pairs:
         keys = [(x, place) for x, place in zip(samples, places, strict=True) if place]
         if not own.failure:
@@ -183,6 +193,24 @@ def _distribute(samples: Sequence[Sample], given: Sequence[_Given]) -> None:
             warn(f"{own.name}: is left out, as {own.failure}")
             for sample, (key, _) in keys:
                 sample.fail(key, own.name)
+
+
+def _judge_k_points(given: Sequence[_Given]) -> list[Reason]:
+    """Return a doubt if the results of one cell state different k-points."""
+    usual = [x for x in given if x.atoms.info.get(PURPOSE) != FINER_MESH]
+    stated = [Atoms(info={SETTINGS_KEY: _state_k_points(x)}) for x in usual]
+    return mixed_settings(stated, [x.file for x in usual])
+
+
+def _state_k_points(given: _Given) -> str:
+    """Return the k-points of a result in the form of `SETTINGS_KEY`; "" if it does not say them."""
+    if kind := format_of_file(given.file):
+        matches = map(_K_POINTS.search, lines_of(given.file, "an output of DFT"))
+        numbers = next((x[1].split() for x in matches if x), ["1"] * 3 if kind == "cp2k" else [])
+        name = "the number of k-points" if len(numbers) == 1 else "the mesh of k-points"
+        return f"{name}: {'x'.join(numbers)}" if numbers else ""
+    mesh = (describe_k_points(given.atoms) | given.atoms.info).get(USED_K_POINTS)
+    return f"the mesh of k-points: {mesh}" if mesh else ""
 
 
 def _refuse_or_warn(sample: Sample, unknown: Sequence[_Given], n_known: int) -> None:

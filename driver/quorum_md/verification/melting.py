@@ -167,6 +167,7 @@ def verify_melting_point(
     n: int = 20,
     error: float | None = None,
     most: int = 200,
+    no_spin: bool = False,
     tell: Callable[[str], None] | None = None,
 ) -> Verification:
     """The melting point that DFT would have given, from single points of crystal and melt.
@@ -177,6 +178,7 @@ def verify_melting_point(
         pin: the input of a finished `quorum pin run`.
         n_atoms: smallest number of atoms in the cells.
         folder: place of their runs, which are made once.
+        no_spin: as in `verify`.
         dft, n, error, most, tell: as in `verify`; the numbers of single points are for each phase.
 
     Raises:
@@ -186,7 +188,9 @@ def verify_melting_point(
     check_request(dft, n, error, most)
     phases = _phases(pin, n_atoms, folder, tell)
     judge = partial(_judge, phases)
-    return verified(phases.samples, judge, dft, n, error, most, tell, is_transition=True)
+    return verified(
+        phases.samples, judge, dft, n, error, most, tell, is_transition=True, no_spin=no_spin
+    )
 
 
 def _phases(

@@ -20,6 +20,7 @@ from ..errors import few
 from ..models.dft import electrons
 from ..models.dft.inputs import MESH_REFINEMENT, USED_K_POINTS
 from ..models.dft.moments import is_magnetic
+from ..models.dft.reference import FERROMAGNETS
 from ..structures.dft_steps import SETTINGS_KEY, parse_settings
 from .sample import Sample, read_free_energy_eV
 from .shifts import describe_uncorrected
@@ -133,6 +134,23 @@ def estimate_k_point_error(terms: Terms) -> float:
     """Return the whole error of a result from the k-points; NaN if it is not measured."""
     errors = [factor * found.error_eV for x, factor in terms if (found := measure_mesh(x))]
     return math.hypot(*errors, estimate_mesh_remainder(terms)) if errors else math.nan
+
+
+def judge_spin(sample: Sample) -> list[Reason]:
+    """Return a doubt on DFT of Fe, Co or Ni without spin, unless the user has asked for that."""
+    results = _list_dft_results(sample)
+    plain = [x for x in results if not (x.info.get(electrons.SPIN) or is_magnetic(x))]
+    magnets = sorted(
+        {*plain[0].symbols} & {*FERROMAGNETS} - sample.stated_elements if plain else ()
+    )
+    if not magnets:
+        return []
+    advice = (
+        "give initial magnetic moments, in another folder; or confirm this by --no-spin for "
+        "verify, no_spin = true in [dft] for learn, or magnetic_moments of 0 in [dft] for phases"
+    )
+    fact = f"DFT has run without spin for {' and '.join(magnets)}, whose moments are not stated"
+    return [Reason(Kind.MAGNETIC_DISORDER, fact, advice)]
 
 
 def judge_settings(sample: Sample) -> list[Reason]:

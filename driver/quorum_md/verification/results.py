@@ -17,7 +17,7 @@ from ..base.reasons import Kind, Reason, take_sentences, verdict_of
 from ..errors import few
 from ..migrations.pickles import Restorable
 from .difference import Difference
-from .reference_terms import describe_cells, write_notes
+from .reference_terms import describe_cells, judge_spin, write_notes
 from .sample import Sample
 from .shifts import Shift, describe_size_correction
 
@@ -107,6 +107,7 @@ def doubts_on(
 ) -> list[Reason]:
     """Reasons against the shift of a result that has this sampling error."""
     n, error, doubts = len(difference.rows), difference.distance, [*sample.doubts]
+    doubts += judge_spin(sample)
     if n + len(sample.absurd) < USUAL_POINTS:
         reason = Reason(
             Kind.FEW_SINGLE_POINTS,

@@ -52,6 +52,7 @@ class Sample:
     finer_results: dict[int, Atoms] = field(default_factory=dict)  # on a finer mesh of k-points
     tests_mesh: bool = False  # the error of its k-points is to be measured
     ordered_below_K: float = 0.0  # as in `Reference`
+    stated_elements: frozenset[str] = frozenset()  # as in `Reference`
     phase: str = ""  # of a cell of a diagram
     calculator_name: str = ""  # as in `Reference`
     is_small: bool = False  # it stands for a bulk phase, but is too narrow to have its structure

@@ -305,6 +305,7 @@ def verified(
     most: int,
     tell: Callable[[str], None] | None,
     is_transition: bool = False,
+    no_spin: bool = False,
 ) -> Verification:
     """Give samples their single points, and return what `judge` makes of them.
 
@@ -312,6 +313,8 @@ def verified(
     The other arguments are those of `verify`, after `check_request`.
     """
     dft = wrap_code(dft)
+    for sample in samples:
+        sample.stated_elements = Reference(no_spin=no_spin).stated_elements
     if not (isinstance(dft, Dft) or callable(dft) or hasattr(dft, "get_potential_energy")):
         verification = _judged(samples, judge, take(samples, dft)).with_aim(error)
         has_failures = any(sample.failed for sample in samples)
@@ -337,7 +340,7 @@ def verified(
     if tell is not None:
         frame = samples[0].frames.structures[0]
         elements = (x for sample in samples for x in sample.frames.structures[0].symbols)
-        tell(describe_spin(reference, elements, frame))
+        tell(describe_spin(replace(reference, no_spin=no_spin), elements, frame))
     folder = Path(dft.folder).resolve()
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)

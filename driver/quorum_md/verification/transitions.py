@@ -123,6 +123,7 @@ def verify_transitions(
     error: float | None = None,
     most: int = 200,
     tie_lines: bool = True,
+    no_spin: bool = False,
     tell: Callable[[str], None] | None = None,
 ) -> Verification:
     """The transitions that DFT would have given, from single points of small cells of the phases.
@@ -136,6 +137,7 @@ def verify_transitions(
         n_atoms: smallest number of atoms in the cells.
         folder: place of their runs, which are made once.
         tie_lines: False leaves out tie lines and critical points, and saves their cells.
+        no_spin: as in `verify`.
         dft, n, error, most, tell: as in `verify`; the numbers of single points are for each cell.
 
     Raises:
@@ -147,7 +149,9 @@ def verify_transitions(
         _check_pressure(phases, folder_of_cells(folder, n_atoms))
     study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tie_lines, tell)
     samples = [*study.samples.values()]
-    return verified(samples, study.judged, dft, n, error, most, tell, is_transition=True)
+    return verified(
+        samples, study.judged, dft, n, error, most, tell, is_transition=True, no_spin=no_spin
+    )
 
 
 def _check_pressure(path: PathLike, folder: Path) -> None:

@@ -146,6 +146,7 @@ def fill(
 
     for sample, _ in samples:
         sample.ordered_below_K = labels.labeller.reference.ordered_below_K
+        sample.stated_elements = labels.labeller.reference.stated_elements
     fill_samples([sample for sample, _ in samples], n, plan, prepare, labels.compute_all)
 
 

@@ -55,6 +55,7 @@ class Dft:
     single_points: int | None = None
     # Curie or Néel temperature of a magnetic material; transitions above it are doubtful
     ordered_below_K: float = 0.0
+    no_spin: bool = False  # confirms DFT of Fe, Co or Ni without spin, which is else doubtful
 
     def __post_init__(self) -> None:
         expect(bool(self.command) != bool(self.calculator), "command", self.command, "one of "
@@ -135,7 +136,8 @@ def make_reference(file: InputFile[Any], executor: Executor | None = None) -> Re
     )
     if isinstance(dft, Dft):  # the cells of `learn` inherit k-points and moments from its crystal
         kelvin = max(LEAST_TRAINING_K, *file.settings.average.temperatures_K)
-        return replace(reference, electronic_temperature_K=kelvin)
+        no_spin = dft.no_spin or bool(file.settings.structure.magnetic_moments)
+        return replace(reference, electronic_temperature_K=kelvin, no_spin=no_spin)
     if dft.at_once == "auto":
         reference = replace(reference, n_ranks=_count_ranks(reference, file.settings.run.ranks))
     return replace(reference, k_length_A=dft.k_length_A, magnetic_moments=dft.magnetic_moments)

@@ -128,7 +128,14 @@ class DiagramRounds:
     def asked(self) -> list[Any]:
         """The keys of the input whose change lets the last round go on."""
         goal, dft = self.file.settings.goal, self.file.settings.dft
-        keys = [goal.error_K, goal.error_GPa, goal.most_steps, dft.single_points, dft.check_atoms]
+        keys: list[Any] = [
+            goal.error_K,
+            goal.error_GPa,
+            goal.most_steps,
+            dft.single_points,
+            dft.check_atoms,
+        ]
+        keys += sorted(x for x, moment in dft.magnetic_moments.items() if not moment)
         return [*keys, dft.ordered_below_K] if dft.ordered_below_K else keys
 
     @property

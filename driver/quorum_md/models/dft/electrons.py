@@ -12,16 +12,20 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+import numpy as np
 from ase import Atoms
 
 from ...base.text import lines_of
 from ...structures.dft_steps import SETTINGS_KEY, format_of_file, parse_settings, settings_in
 from ...units import BOLTZMANN_EV_K, HARTREE_EV
+from .inputs import MOMENTS
+from .reference import FERROMAGNETS
 
 # Keys in `info` of a result. A code whose output is not read here may state both itself.
 FERMI_DIRAC_WIDTH = "fermi_dirac_eV"
 ENTROPY = "electronic_entropy_eV"  # TS of the whole cell
-RECORDED_KEYS = (SETTINGS_KEY, FERMI_DIRAC_WIDTH, ENTROPY)
+SPIN = "dft_spin"  # True if a cell with Fe, Co or Ni had spin, or initial moments of 0
+RECORDED_KEYS = (SETTINGS_KEY, FERMI_DIRAC_WIDTH, ENTROPY, SPIN)
 
 FERMI_DIRAC = "Fermi–Dirac"
 GAUSSIAN = "Gaussian"
@@ -46,6 +50,11 @@ _ENTROPY_PATTERNS = {
 _ENERGIES_OF_AIMS = r"Total energy uncorrected *: *(\S+) eV[\s\S]*?free energy *: *(\S+) eV"
 # TS over g σ², for a density of states g that is constant across the width σ
 _ENTROPY_FACTORS = {FERMI_DIRAC: math.pi**2 / 3, GAUSSIAN: 0.5}
+# in the outputs of VASP, Quantum ESPRESSO, CP2K and FHI-aims
+_HAS_SPIN = re.compile(
+    r"ISPIN(?: +=|\">) *2|LNONCOLLINEAR(?: +=|\">) *T|total magnetization +=|Spin unrestricted"
+    r"|Spin treatment: Spin density"
+)
 _INSULATOR_EV = 1e-6  # largest TS per atom if no state is near the Fermi level
 
 
@@ -68,7 +77,7 @@ class Smearing(NamedTuple):
 
 
 def record_output(result: Atoms, output: Path | None) -> None:
-    """Put the settings and the electronic entropy of a calculation into `info` of its result.
+    """Put the settings, the spin and the electronic entropy of a calculation into `info` of its result.
 
     Args:
         result: the structure with `energy` and `free_energy` as its calculator gave them.
@@ -77,10 +86,12 @@ def record_output(result: Atoms, output: Path | None) -> None:
     results = result.calc.results if result.calc else {}
     # codes extrapolate `energy` to zero width, which adds half of TS
     entropy_eV = 2 * (results.get("energy", math.nan) - results.get("free_energy", math.nan))
+    has_spin = result.has(MOMENTS) or any(np.any(results.get(x, 0)) for x in ("magmoms", "magmom"))
     if output is not None:
         kind = format_of_file(output) or "gpaw"
         text = "".join(lines_of(output, "an output of DFT")).replace("\u00a0", " ")
         result.info[SETTINGS_KEY] = settings_in(text, kind)
+        has_spin = has_spin or bool(_HAS_SPIN.search(text))
         if kind in _ENTROPY_PATTERNS:
             pattern, unit_eV = _ENTROPY_PATTERNS[kind]
             values = re.findall(pattern, text)
@@ -88,6 +99,8 @@ def record_output(result: Atoms, output: Path | None) -> None:
         elif kind == "aims-output":  # ASE gives its free energy as `energy` too
             pairs = re.findall(_ENERGIES_OF_AIMS, text)
             entropy_eV = float(pairs[-1][0]) - float(pairs[-1][1]) if pairs else math.nan
+    if has_spin and {*result.symbols} & {*FERROMAGNETS}:
+        result.info[SPIN] = True
     if read_smearing(result) and math.isfinite(entropy_eV):
         result.info.setdefault(ENTROPY, float(entropy_eV))
 

@@ -51,6 +51,7 @@ class Reference:
         electronic_temperature_K: temperature of the Fermi–Dirac occupations of training data.
         magnetic_moments: initial moment of each element in μB, for structures that have none.
         site_moments: in their place, the moments on the sites of a crystal's cell, by its name.
+        no_spin: the user confirms that elements without moments are meant to have none.
         ordered_below_K: temperature up to which the user expects the magnetic order to persist.
         stress: False if the stress is not to be used.
         at_once: number of calculations that run in parallel.
@@ -66,6 +67,7 @@ class Reference:
     electronic_temperature_K: float = LEAST_TRAINING_K
     magnetic_moments: Mapping[str, float] = field(default_factory=dict)
     site_moments: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    no_spin: bool = False
     ordered_below_K: float = 0.0
     stress: bool = True
     at_once: int = 1
@@ -84,6 +86,11 @@ class Reference:
     def calculator_name(self) -> str:
         """The `name`, unless the method is a command."""
         return "" if self.code.command else self.name
+
+    @property
+    def stated_elements(self) -> frozenset[str]:
+        """The elements whose moments the user has stated, even as 0."""
+        return frozenset(FERROMAGNETS if self.no_spin else self.magnetic_moments)
 
     @property
     def is_queued(self) -> bool:
@@ -158,7 +165,7 @@ def describe_spin(reference: Reference, elements: Iterable[str], cell: Atoms | N
     if sources:
         return f"spin: on, with the initial moments of {', '.join(sources)}"
     fact = "spin: off unless the method itself has it, as no magnetic moments are given"
-    magnets = sorted(({*elements} & {*FERROMAGNETS}) - {*reference.magnetic_moments})
+    magnets = sorted(({*elements} & {*FERROMAGNETS}) - reference.stated_elements)
     if not magnets:
         return fact
     example = ", ".join(f"{x} = {FERROMAGNETS[x]}" for x in magnets)
@@ -168,7 +175,10 @@ def describe_spin(reference: Reference, elements: Iterable[str], cell: Atoms | N
         f"by {{ {zeros} }}"
     )
     if reference.code.is_of_options:
-        advice = "call atoms.set_initial_magnetic_moments in its script"
+        advice = "call atoms.set_initial_magnetic_moments in its script, or give --no-spin"
     elif cell is not None:
-        advice = "give initial_magmoms in the crystal's file, or magnetic_moments for an alloy"
-    return f"warning: {fact}; for DFT of magnetic {' and '.join(magnets)}, {advice}"
+        advice = (
+            "give initial_magmoms in the crystal's file or magnetic_moments for an alloy, or else "
+            "no_spin = true in [dft]"
+        )
+    return f"warning: {fact}; DFT of {' and '.join(magnets)} without spin is doubtful: {advice}"

@@ -40,6 +40,8 @@ def n_points_of(dft: Dft) -> int:
 def settings_of_verification(dft: Dft) -> list[int]:
     """The keys of [dft] whose change repeats the verification of the last round."""
     settings = [dft.check_atoms or dft.atoms, n_points_of(dft)]
+    if dft.no_spin:
+        return [*settings, round(dft.ordered_below_K), 1]
     return [*settings, round(dft.ordered_below_K)] if dft.ordered_below_K else settings
 
 
