@@ -103,6 +103,14 @@ def test_wave_functions_are_removed_unless_asked_for(tmp_path, keep):
     assert "OUTCAR" in left and len(left & {"WAVECAR", "a.wfc1", "wfcup2.hdf5"}) == 3 * keep
 
 
+def test_wave_functions_of_the_user_are_left(tmp_path):
+    (tmp_path / "start.gpw").touch()
+    os.utime(tmp_path / "start.gpw", (0, 0))
+    script = "ln -s start.gpw link.gpw; touch own.gpw unfinished.extxyz"
+    assert job_in(tmp_path, script).run() == ""
+    assert {path.name for path in tmp_path.glob("*.gpw")} == {"start.gpw", "link.gpw"}
+
+
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_the_program_behind_a_starter_ends_too(tmp_path, is_killed):
     """pip's lmp only starts LAMMPS. The end of the guard's pipe is all that a kill leaves."""

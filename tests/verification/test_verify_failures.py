@@ -12,6 +12,7 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
 from quorum_md.models.dft.calculate import calculate
 from quorum_md.models.dft.inputs import name_of
+from quorum_md.models.dft.reference import FERROMAGNETS
 from quorum_md.verification import frames_to_verify
 from quorum_md.verification.files import as_words
 
@@ -91,6 +92,25 @@ def test_mixed_cutoffs_are_invalid(run, outputs):
     outputs[3].write_text(pw(run[2][3], cutoff_Ry=40))
     reason = verified(run, "dft")[1]["mixed_settings"]
     assert reason.level == "invalid" and f"40 in {outputs[3]}" in str(reason)
+
+
+def test_mixed_k_points_are_invalid(run, outputs):
+    for path in outputs:
+        path.write_text(f"{path.read_text()} number of k points=     4\n")
+    assert "mixed_settings" not in verified(run, "dft")[1]
+    outputs[3].write_text(outputs[3].read_text().replace("points=     4", "points=    14"))
+    reason = verified(run, "dft")[1]["mixed_settings"]
+    assert reason.level == "invalid" and f"k-points is 14 in {outputs[3]}" in str(reason)
+
+
+def test_a_magnet_without_spin_is_doubted_until_that_is_stated(run, outputs, monkeypatch):
+    monkeypatch.setitem(FERROMAGNETS, "Ar", 1.0)
+    assert "without spin for Ar" in str(verified(run, "dft")[1]["magnetic_disorder"])
+    assert "magnetic_disorder" not in verified(run, "dft", no_spin=True)[1]
+    assert "magnetic_disorder" not in verified(run, run[2])[1]  # as from a potential
+    for path in outputs:
+        path.write_text(f"{path.read_text()} total magnetization = 0.00 Bohr mag/cell\n")
+    assert "magnetic_disorder" not in verified(run, "dft")[1]
 
 
 def test_a_calculator_whose_output_has_not_converged(run, tmp_path, monkeypatch):

@@ -24,16 +24,25 @@ from .pushed import N_PUSHED, Pushed, keep_pushed, read_pushed, run_pushed
 from .sample import Sample, read_free_energy_eV
 from .shells import measure_orders
 
-_N_FITTED = 20  # single points that give the push; more do not repeat the simulation
-_STRENGTH = 1.5  # of the push over the fit, which finds only a part of the difference
-_NEGLIGIBLE_KT = 0.5  # scatter of a push that needs no simulation
+_STRENGTH = 1.5  # of the push over the fit, if that has no error
+_MARGIN = 2.0  # errors of the fit that are added to the push, up to so many times the fit
+_NEGLIGIBLE_KT = 0.3  # size of a push that needs no simulation
+_MOST_ERROR_KT = 1.0  # of a push whose direction is known
 _OVERLAP_KT = 1.0  # scatter of ΔV up to which a run stands for DFT without a test
 _VISITED = 0.02  # part of the run's frames that must reach the mean of the pushed ones
-_MOST_RESPONSE = 1.5  # of the simulation, over that of the series
+_MOST_RESPONSE = 2.0  # of the simulation, over that of the series
 _RESPONSE_ERRORS = 2.0  # standard errors by which it must also exceed the series
 _RESIDUAL_ERRORS = 3.5  # the same for DFT below the fit
 _LEAST_SWAPS = 1.0  # accepted for each atom
 _IMPROVE = "fit the model to ordered structures too, such as the pushed frames, and run again"
+
+
+class _Push(NamedTuple):
+    """The part of ΔV that depends on the order. Sizes are standard deviations in the run."""
+
+    weights_eV: Array  # (Q,) of the order
+    size_kT: float
+    error_kT: float  # the size of its error
 
 
 class _Response(NamedTuple):
@@ -55,38 +64,44 @@ def _name_obstacle(sample: Sample) -> tuple[str, str] | None:
         return "in a path integral", "verify a classical run, or improve the model"
     if sample.model is None or sample.model.potential is None:
         return "without the model", "give --model, the potential that drove the run"
-    if not sample.difference(_N_FITTED).has_forces:
+    if not sample.difference().has_forces:
         return "without forces", "give the forces of DFT in all results"
     if not sample.features.tells_elements:
         return "with so many elements", "improve the model"
     return None
 
 
-def _fit_push_eV(sample: Sample, order: Array) -> Array | None:
-    """Return the weights (Q,) of the order (M, Q) that follow the fit of ΔV, if there is one.
+def _fit_push(sample: Sample) -> _Push | None:
+    """Return the part of the fit of ΔV that follows the order, if there is a fit.
 
-    A fit that is too poor for the correction still gives a direction.
+    One that is too poor for the correction is used too. Its error is a jackknife over the folds.
     """
-    weights = sample.difference(_N_FITTED).fold_weights
-    if weights is None:
+    difference = sample.difference()
+    if difference.fold_weights is None:
         return None
-    design = order - order.mean(axis=0)
+    design = sample.order_table - sample.order_table.mean(axis=0)
     gram = design.T @ design
     ridge = (np.trace(gram) / len(design) + 1e-12) * np.eye(len(gram))
-    fit_eV = sample.feature_table @ weights.mean(axis=0)
-    return np.asarray(_STRENGTH * np.linalg.solve(gram + ridge, design.T @ fit_eV))
+    fits_eV = sample.feature_table @ difference.fold_weights.T
+    weights_eV = np.linalg.solve(gram + ridge, design.T @ fits_eV)
+    pushes_kT = design @ weights_eV / sample.kT_eV
+    error_kT = np.sqrt((pushes_kT.shape[1] - 1) * pushes_kT.var(axis=1).mean())
+    most_kT = difference.rest_eV.std(ddof=1) / sample.kT_eV
+    size_kT = pushes_kT.mean(axis=1).std()
+    return _Push(weights_eV.mean(axis=1), float(size_kT), float(min(error_kT, most_kT)))
 
 
 def _respond(sample: Sample) -> _Response | None:
-    """Return the pushed simulation of a sample, which is made once; None if it needs none."""
+    """Return the pushed simulation of a sample, which is made once; None if it tells nothing."""
     if sample.pushed_path is None or len(sample.rows) < 2 or _name_obstacle(sample):
         return None
     assert sample.model is not None and sample.model.potential is not None
+    push = _fit_push(sample)
+    if push is None or push.size_kT < _NEGLIGIBLE_KT or push.error_kT > _MOST_ERROR_KT:
+        return None
     structures = sample.frames.structures
     order = sample.order_table
-    weights_eV = _fit_push_eV(sample, order)
-    if weights_eV is None or np.std(order @ weights_eV) < _NEGLIGIBLE_KT * sample.kT_eV:
-        return None
+    weights_eV = (_STRENGTH + _MARGIN * min(1, push.error_kT / push.size_kT)) * push.weights_eV
     key = _name_push(sample)
     if key not in sample.pushed:
         sample.pushed |= read_pushed(sample.pushed_path)
@@ -105,7 +120,7 @@ def _respond(sample: Sample) -> _Response | None:
 
 def _name_push(sample: Sample) -> str:
     """Return a digest of the frames and results that determine a push."""
-    rows = sample.rows[:_N_FITTED].tolist()
+    rows = sample.rows.tolist()
     names = [name_of(sample.structure(row)) for row in rows]
     numbers = [*sample.shells_A, *(sample.points[row].energy_eV for row in rows)]
     return hashlib.sha256(" ".join(names + [f"{x:.3f}" for x in numbers]).encode()).hexdigest()[:16]
@@ -146,6 +161,15 @@ def judge_order(sample: Sample) -> list[Reason]:
             f"may prefer an order that {sample.name} lacks; this cannot be tested {obstacle[0]}"
         )
         return [Reason(Kind.UNTESTED_ORDER, fact, obstacle[1])] if scatter_kT > _OVERLAP_KT else []
+    if (push := _fit_push(sample)) and push.error_kT > _MOST_ERROR_KT:
+        n_points = len(sample.rows)
+        fact = (
+            f"{n_points} single points do not tell which order DFT prefers to that of "
+            f"{sample.name}: its energy is uncertain by {push.error_kT:.2g} kT (limit "
+            f"{_MOST_ERROR_KT:g})"
+        )
+        advice = f"raise -n to {2 * n_points}, and for results in files add -o"
+        return [Reason(Kind.UNTESTED_ORDER, fact, advice, shortfall=2)]
     response = _respond(sample)
     if response is None:
         return []

@@ -249,6 +249,10 @@ class Verification(Restorable):
         if is_small and all(x.verdict == "ok" for x in results):
             return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
         needed = float(max([USUAL_POINTS, *(_needed(x, n, error) for x in results)]))
+        untested = [
+            x for own in results for x in own.reason_details if x.kind == Kind.UNTESTED_ORDER
+        ]
+        needed = max([needed, *(n * reason.shortfall for reason in untested)])
         if math.isinf(needed) and n < USUAL_POINTS:  # so few also make the error of the run vague
             needed = USUAL_POINTS
         if self.is_far_elsewhere or self.distance > MOST_DISTANCE or needed <= n:

@@ -258,12 +258,7 @@ def frames_wanted(
     """
     take(samples, results)
     frames = [atoms for sample in samples for _, atoms in sample.wanted(n)]
-    frames += [
-        x
-        for own in samples
-        if len(own.points) >= min(n, USUAL_POINTS)
-        for x in list_missing_pushed(own)
-    ]
+    frames += [x for own in samples if len(own.points) >= n for x in list_missing_pushed(own)]
     return [with_mesh(atoms, k_points) for atoms in frames]
 
 

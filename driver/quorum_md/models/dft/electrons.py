@@ -77,7 +77,7 @@ class Smearing(NamedTuple):
 
 
 def record_output(result: Atoms, output: Path | None) -> None:
-    """Put the settings, the spin and the electronic entropy of a calculation into `info` of its result.
+    """Put the settings, spin and electronic entropy of a calculation into `info` of its result.
 
     Args:
         result: the structure with `energy` and `free_energy` as its calculator gave them.
