@@ -106,8 +106,8 @@ def test_results_are_kept_and_never_computed_twice(folder, executor):
     wanted = structures(6)
     results = labels_in(folder, executor=executor).compute(wanted[:4])
     assert len(results) == 4
-    again = labels_in(folder, executor=executor).compute(wanted)
-    assert len(again) == 6 and len((folder / "calls.txt").read_text().splitlines()) == 6
+    again = labels_in(folder, executor=executor).compute(wanted)  # with one control
+    assert len(again) == 6 and len((folder / "calls.txt").read_text().splitlines()) == 6 + 1
     stored = read(folder / "learn" / "labels.extxyz", ":")
     energies = {round(atoms.get_potential_energy(), 9) for atoms in stored}
     assert energies == {round(atoms.get_potential_energy(), 9) for atoms in again}

@@ -169,7 +169,7 @@ def test_earlier_results_of_other_names_are_compared_once(folder, offset_eV):
         return
     assert [len(x.info["kpts"]) for x in run_loop(folder)[2]] == [16] * 3
     change(folder / "learn.toml", "calculations = 4", "calculations = 6")
-    assert len(run_loop(folder)[2]) == 2 and n_results(folder) == 5
+    assert len(run_loop(folder)[2]) == 3 and n_results(folder) == 5
 
 
 def test_a_stress_of_zeros_is_none(folder):
@@ -191,7 +191,7 @@ def test_a_low_cutoff_is_told_after_seven_results(folder, cure):
     else:
         change(folder / "learn.toml", "atoms = 4", "atoms = 4\nstress = false")
     code, said, inputs = run_loop(folder)
-    assert code == 3 and len(inputs) == {"cutoff": 9, "stress": 2}[cure] and "GPa" not in said
+    assert code == 3 and len(inputs) == {"cutoff": 9, "stress": 3}[cure] and "GPa" not in said
     assert (folder / "learn" / "former-01" / "labels.extxyz").exists() == (cure == "cutoff")
 
 

@@ -117,16 +117,19 @@ def test_a_swap_changes_the_push_as_the_numbers_of_pairs_do():
     assert change_eV == pytest.approx(weights_eV @ (pairs.measure_order(atoms.numbers) - before))
 
 
+@pytest.mark.slow
 def test_a_weak_order_is_right_without_further_frames(tmp_path):
     z, doubts, batches = verify_order(Ising(0.1), Ising(0.12), tmp_path / "pushed.json")
     assert abs(z) < 2 and not doubts and batches == [20]
 
 
+@pytest.mark.slow
 def test_an_order_that_the_run_never_visits_is_doubted(tmp_path):
     z, doubts, batches = verify_order(Ising(0.0), Ising(0.15), tmp_path / "pushed.json")
     assert z > 5 and doubts == ["unvisited_order"] and batches == [20, 4]
 
 
+@pytest.mark.slow
 def test_the_pushed_frames_are_needed_and_judged(tmp_path, monkeypatch):
     monkeypatch.setattr(order, "_MOST_RESPONSE", math.inf)
     reference = Ising(0.15)

@@ -95,12 +95,13 @@ def test_mixed_cutoffs_are_invalid(run, outputs):
 
 
 def test_mixed_k_points_are_invalid(run, outputs):
+    unlisted = "Number of k-points >= 100: set verbosity='high' to print them."
     for path in outputs:
-        path.write_text(f"{path.read_text()} number of k points=     4\n")
+        path.write_text(f"{path.read_text()} number of k points=   108\n\n {unlisted}\n")
     assert "mixed_settings" not in verified(run, "dft")[1]
-    outputs[3].write_text(outputs[3].read_text().replace("points=     4", "points=    14"))
+    outputs[3].write_text(outputs[3].read_text().replace("points=   108", "points=   256"))
     reason = verified(run, "dft")[1]["mixed_settings"]
-    assert reason.level == "invalid" and f"k-points is 14 in {outputs[3]}" in str(reason)
+    assert reason.level == "invalid" and f"k-points is 256 in {outputs[3]}" in str(reason)
 
 
 def test_a_magnet_without_spin_is_doubted_until_that_is_stated(run, outputs, monkeypatch):

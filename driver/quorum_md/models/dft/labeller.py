@@ -316,7 +316,6 @@ class Labeller:
             yield from self._run(structures, n_attempts)
             return
         if not is_adopted:
-            logger.info("command: computing a kept structure again with this batch, to compare")
             store.forget(name)
         asked = store.input_of(own[0].info[NAME])
         repeats = []
