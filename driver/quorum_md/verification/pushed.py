@@ -97,7 +97,7 @@ def _make_dynamics(potential: Potential, start: Atoms, kT_eV: float) -> Callable
     ⟨F²⟩/kT then sets the step. Source: Leimkuhler and Matthews, doi:10.1093/amrx/abs010 (BAOAB).
     """
     numbers: Integers = start.numbers
-    squares = potential.evaluate(start)[0].forces_eV_A ** 2
+    squares = np.asarray(potential.evaluate(start)[0].forces_eV_A) ** 2
     force_eV_A = max(np.sqrt(squares[numbers == z].mean()) for z in np.unique(numbers))
     step_A = _STEP_RAD * kT_eV / force_eV_A  # at the thermal velocity, which is 1
     rng = np.random.default_rng(0)
