@@ -58,7 +58,7 @@ def test_a_finished_folder_of_mixed_results(write_nickel, monkeypatch, capsys, g
             prepared.set_initial_magnetic_moments([0.6] * len(atoms))
         return prepared
 
-    write_nickel(dft := SpinDft(gain_eV=gain_eV))
+    write_nickel(dft := SpinDft(gain_eV=gain_eV), "magnetic_moments = { Ni = 0 }")
     with monkeypatch.context() as released:
         released.setattr(Reference, "prepare", prepare_as_released)
         released.setattr(default_moments, "FERROMAGNETS", {})
