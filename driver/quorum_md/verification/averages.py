@@ -29,7 +29,8 @@ from ..runs.run import Run
 from ..units import EV_A3_BAR, ipi_unit
 from .beads import KINETIC, BeadSample, read_beads
 from .frames import RunFrames, driving_model
-from .other_states import Ladder, judge_by_other_states
+from .order import judge_order
+from .other_states import Ladder, judge_by_other_states, locate_beside
 from .results import Verification, Verified, corrected, doubts_on, doubts_on_choice, notes_on
 from .sample import Sample, at_frames, driving_energies_eV
 from .shifts import Barostat, Shift, shift_of_average, shift_of_free_energy, shift_of_kinetic_energy
@@ -109,6 +110,7 @@ def verify(
     reading: Mapping[str, Any] | None = None,
     per_atom: bool = False,
     per_molecule: str | int | None = None,
+    no_spin: bool = False,
     tell: Callable[[str], None] | None = None,
 ) -> Verification:
     """The averages that DFT would have given for a run, from single points on some of its frames.
@@ -127,6 +129,7 @@ def verify(
             it. Without one, only the energies are compared.
         at_K: the temperature whose runs are verified, if there are several.
         add_to, add_to_trajectories: a larger run of the same state, whose averages get the shifts.
+        no_spin: confirms that DFT is meant to have no spin, although there is Fe, Co or Ni.
         tell: takes a line on the progress.
 
     Raises:
@@ -136,7 +139,9 @@ def verify(
     check_request(dft, n, error, most)
     options = model, at_K, add_to, add_to_trajectories, reading, per_atom, per_molecule
     study = study_of(runs, observables, trajectories, *options)
-    return verified([study.sample], lambda: judged(study), dft, n, error, most, tell)
+    return verified(
+        [study.sample], lambda: judged(study), dft, n, error, most, tell, no_spin=no_spin
+    )
 
 
 def judged(study: Study) -> Verification:
@@ -166,6 +171,7 @@ def _results(study: Study, n: int | None) -> dict[str, Verified]:
     sample, results = study.sample, {}
     difference = sample.difference(n)
     is_even = sample.extreme_in is None or sample.frames.are_even(sample.rows)
+    doubts_on_order = judge_order(sample)
     for name, target in study.targets.items():
         if target.values is None:
             shift = shift_of_free_energy(difference, sample.kT_eV)
@@ -180,7 +186,7 @@ def _results(study: Study, n: int | None) -> dict[str, Verified]:
         doubts = doubts_on(
             sample, difference, shift, target.of_driving.sampling_error / target.scale
         )
-        doubts += doubts_on_choice(sample)
+        doubts += doubts_on_choice(sample) + doubts_on_order
         shift = Shift(*(target.scale * numbers for numbers in shift))
         origin = target.of_model.origin
         results[name] = corrected(target.of_model, target.of_driving, shift, doubts, origin)
@@ -217,6 +223,8 @@ def study_of(
     averages = compute_model_averages(chosen, names, files)
     sample, run = _sample(chosen, files, model), chosen[0]
     frames = sample.frames
+    if Trait.SWAPS in run.traits or len({x.numbers.tobytes() for x in frames.structures}) > 1:
+        sample.pushed_path = locate_beside(run, "pushed")
     targets = {name: target(frames, chosen, *average) for name, average in averages.items()}
     if isinstance(sample, BeadSample):
         for name in filter(KINETIC.fullmatch, averages):

@@ -17,7 +17,7 @@ from ..base.reasons import Kind, Reason, take_sentences, verdict_of
 from ..errors import few
 from ..migrations.pickles import Restorable
 from .difference import Difference
-from .reference_terms import describe_cells, write_notes
+from .reference_terms import describe_cells, judge_spin, write_notes
 from .sample import Sample
 from .shifts import Shift, describe_size_correction
 
@@ -107,6 +107,7 @@ def doubts_on(
 ) -> list[Reason]:
     """Reasons against the shift of a result that has this sampling error."""
     n, error, doubts = len(difference.rows), difference.distance, [*sample.doubts]
+    doubts += judge_spin(sample)
     if n + len(sample.absurd) < USUAL_POINTS:
         reason = Reason(
             Kind.FEW_SINGLE_POINTS,
@@ -248,6 +249,10 @@ class Verification(Restorable):
         if is_small and all(x.verdict == "ok" for x in results):
             return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
         needed = float(max([USUAL_POINTS, *(_needed(x, n, error) for x in results)]))
+        untested = [
+            x for own in results for x in own.reason_details if x.kind == Kind.UNTESTED_ORDER
+        ]
+        needed = max([needed, *(n * reason.shortfall for reason in untested)])
         if math.isinf(needed) and n < USUAL_POINTS:  # so few also make the error of the run vague
             needed = USUAL_POINTS
         if self.is_far_elsewhere or self.distance > MOST_DISTANCE or needed <= n:

@@ -137,14 +137,16 @@ def fill(
     """Give n single points to each sample, whose structures are of the kind beside it."""
     kinds = {id(sample): kind for sample, kind in samples}
 
-    def prepare(sample: Sample, row: int, frame: Atoms) -> Atoms:
+    def prepare(sample: Sample, row: int | None, frame: Atoms) -> Atoms:
         kind = kinds[id(sample)]
         atoms = for_dft(frame, kind)
-        atoms.info |= {"config_type": kind, "held_out": sample.choice.index(row) % _HELD_OUT == 0}
+        is_judge = row is not None and sample.choice.index(row) % _HELD_OUT == 0
+        atoms.info |= {"config_type": kind, "held_out": is_judge}
         return atoms
 
     for sample, _ in samples:
         sample.ordered_below_K = labels.labeller.reference.ordered_below_K
+        sample.stated_elements = labels.labeller.reference.stated_elements
     fill_samples([sample for sample, _ in samples], n, plan, prepare, labels.compute_all)
 
 
