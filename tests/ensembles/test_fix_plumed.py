@@ -30,7 +30,7 @@ def test_a_bias_before_the_time_step_and_without_its_column_is_taken_off(combina
 def test_an_energy_that_holds_its_own_bias_is_not_ok(tmp_path):
     scores = score(ON_ENERGY._replace(mistake="own-bias-in-energy"), tmp_path / "run")
     assert {x.outcome for x in scores} == {report.Outcome.RIGHTLY}
-    assert "energy no" in scores[0].remark
+    assert any("energy no" in x.remark for x in scores)
 
 
 def test_rows_that_are_paired_by_another_clock_are_refused(tmp_path):

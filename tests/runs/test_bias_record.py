@@ -256,6 +256,8 @@ def write_ipi(run, action, smotion=UPDATES, weights="", units=UNITS, time_ps=1.0
     field = "<ffplumed name='p'><plumed_dat> in.dat </plumed_dat></ffplumed>"
     bias = f"</temperature><bias><force forcefield='p'/></bias>{weights}"
     text = ipi_like.INPUT.replace("</temperature>", bias)
+    text = text.replace("<velocities", "<file mode='xyz'> start.xyz </file><velocities")
+    Path("start.xyz").write_text("2\n\nAr 0 0 0\nAr 3 0 0\n")
     Path("input.xml").write_text(text.replace("</system>", f"</system>{field}{smotion}"))
     Path("in.dat").write_text(units + DISTANCE + action)
     rows = np.column_stack([np.arange(len(potential)) / time_ps, run["bias"]])
