@@ -23,7 +23,9 @@ from quorum_md.phases import analyse, run
 from quorum_md.phases.blocks.store import Store
 from quorum_md.phases.fit.measurements import error_of, of_swaps, state_means
 from quorum_md.phases.sampling.box import JobContext
-from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT
+from quorum_md.phases.sampling.chemistry.local_swaps import Constraint
+from quorum_md.phases.sampling.chemistry.shared_swaps import compute_bias_eV
+from quorum_md.phases.sampling.chemistry.swaps import KAPPA_KT, Swaps
 from quorum_md.phases.sampling.potential import read_potential
 from quorum_md.phases.sampling.state_run import run_state
 from quorum_md.phases.search.search import read_system
@@ -108,7 +110,26 @@ def test_swaps_of_a_model_give_the_ideal_solution(tmp_path, monkeypatch):
     assert errors.max() < 0.25
 
 
+def test_each_sublattice_has_its_own_bias():
+    """The type 3 does not swap. The sublattices have x = 1/4 and 1/2."""
+    mu_eV = np.array([[0, 0.3], [0, -0.1]])
+    targets = np.array([[0.9, 0.1], [0.2, 0.8]])
+    constraint = Constraint(np.array([1, 2]), mu_eV, targets, 2.0, 0.1, np.repeat([0, 1], [5, 2]))
+    exact_eV = 4 * 2.0 * 0.15**2 - 0.3 + 2 * 2.0 * 0.3**2 + 0.1
+    assert compute_bias_eV(constraint, np.array([1, 1, 2, 1, 3, 2, 1])) == pytest.approx(exact_eV)
+
+
 def test_swaps_of_any_pair_style_give_the_slope_of_ising_chains(tmp_path, monkeypatch):
+    check_slopes_of_chains(tmp_path, monkeypatch)
+
+
+@pytest.mark.slow
+def test_swaps_of_a_shared_box_give_the_slope_of_ising_chains(tmp_path, monkeypatch):
+    monkeypatch.setattr(Swaps, "is_by_fix", False)
+    check_slopes_of_chains(tmp_path, monkeypatch)
+
+
+def check_slopes_of_chains(tmp_path, monkeypatch):
     """At x = 0.2 and 0.65 the ideal solution would be more than 5 errors off."""
 
     def exact_eV(x):

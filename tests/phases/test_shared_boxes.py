@@ -134,3 +134,18 @@ def test_two_ranks_share_the_boxes_of_links(tmp_path):
         np.testing.assert_allclose(ratios, 0.01 / 0.0105)
         ratios = member[f"{side}member_eV"] / member[f"{side}sampled_eV"]  # after a small strain
         assert ratios.mean() == pytest.approx(0.012 / 0.0105, rel=0.01)
+
+
+@pytest.mark.slow
+def test_two_ranks_give_an_ideal_solution_its_binomial_law(tmp_path):
+    """With fix atom/swap, whose ranks share their random numbers, the variance is 1/4 too large."""
+    script = "pair_style lj/smooth/linear 5.0\npair_coeff * * 0.02 3.405\n"
+    phases = 'fcc = { structure = "fcc", formula = "ArKr", fractions = [0, 1], lattice_A = 5.3 }'
+    state = "temperatures_K = [30, 32]"
+    write(tmp_path, script, state, phases, "[run]\natoms = 32", 'elements = ["Ar", "Kr"]')
+    done = run_on_ranks(2, tmp_path, Path(__file__).with_name("swaps_on_ranks.py"), "2400")
+    assert done.returncode == 0, done.stderr
+    rows = np.load(tmp_path / "rows.npz")
+    assert rows["counts"].mean() == pytest.approx(32 * 0.1, abs=0.2)  # three standard errors
+    assert rows["counts"].var() == pytest.approx(32 * 0.1 * 0.9, rel=0.11)
+    np.testing.assert_allclose(rows["after"], rows["before"], atol=1e-12)  # with the bath's noise

@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 import signal
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -197,6 +198,23 @@ class Box(FilledBox):
         rows, cell_A = rows[np.argsort(rows[:, 0])], self.cell_A
         scaled = (rows[:, 2:5] - self.box()[:3]) @ np.linalg.inv(cell_A)
         return Frame(cell_A, scaled, rows[:, 1].astype(int)), rows[:, 5:] * self.units.energy_eV
+
+    @contextmanager
+    def keep_bath_forces(self) -> Iterator[None]:
+        """Give the thermostat its present forces back after the set-ups within the block.
+
+        Each set-up draws new ones. Two half kicks with independent noise would cool the box.
+        """
+        before = self._gather_bath_forces()
+        yield
+        changes = before - self._gather_bath_forces()
+        if self.lmp.extract_setting("nlocal"):
+            self.local("f")[:] += changes[self.local("id").ravel() - 1]
+
+    def _gather_bath_forces(self) -> Array:
+        """Return the forces (N, 3) that are not of the potential, in the units of LAMMPS."""
+        forces = np.column_stack([self.gather(column) for column in self.local("f").T])
+        return np.asarray(forces - self.look()[1] / self.units.energy_eV)
 
     def predict_half_step(self) -> Frame:
         """Return the frame halfway through the next step's drift, in the present cell."""

@@ -14,7 +14,6 @@ from .local_swaps import Constraint, sum_rates
 from .swaps import EVERY, PROBED_SHARE, RATE_ENTRIES, Swaps, changes_eV
 
 _N_CHANGED = 4  # atoms whose element is changed on trial, for each class and direction
-_WHOLE_TRIALS = 32  # for all sublattices, if each evaluates the whole box
 
 
 def make_constraint(sites: HeldSites, types: Integers, groups: Integers) -> Constraint:
@@ -27,6 +26,8 @@ def make_constraint(sites: HeldSites, types: Integers, groups: Integers) -> Cons
 
 class SiteSwaps(Swaps):
     """Changes of element with a constraint for each sublattice."""
+
+    n_whole_trials = 32  # for all sublattices
 
     def __init__(
         self, box: Box, kelvin: float, sites: HeldSites, generator: np.random.Generator
@@ -41,7 +42,7 @@ class SiteSwaps(Swaps):
     def follow(self, order: Integers) -> None:
         """Assign the atoms to the sublattices, if `order` (N,) has the atom on each site."""
         groups = self.sites.groups[np.argsort(order)]
-        if not (self.tables or np.array_equal(groups, self._groups)):
+        if self.is_by_fix and not np.array_equal(groups, self._groups):
             for k, name in enumerate(self._names):
                 if len(self._groups):
                     self.box.do(f"group {name} clear")
@@ -70,7 +71,7 @@ class SiteSwaps(Swaps):
 
     def apply(self) -> None:
         """Switch the swaps on, with the present settings of `sites`. `Box.set_up` must follow."""
-        if self.tables:
+        if not self.is_by_fix:
             return
         box = self.box
         _, mu_eV, targets, kappa_eV, *_ = self.make_constraint()
@@ -88,7 +89,7 @@ class SiteSwaps(Swaps):
                 )
             else:
                 words = f"ke no semi-grand yes types {' '.join(map(str, self.types))} mu 0 0"
-                n_trials = _WHOLE_TRIALS // len(self._names)
+                n_trials = self.n_whole_trials // len(self._names)
                 box.do(f"fix {name} {name} atom/swap {EVERY} {n_trials} {rest} {words}")
         self.is_on = True
 

@@ -25,6 +25,7 @@ from ....units import thermal_energy_eV
 from ...blocks.store import Block
 from ..box import ROW_STEPS, Box, JobContext, seed_of
 from .local_swaps import Constraint, find_swap_tables, sum_rates, sweep
+from .shared_swaps import try_changes
 
 KAPPA_KT = 20.0
 EVERY = ROW_STEPS  # steps between two sets of trials
@@ -180,6 +181,8 @@ class Swaps:
     `mu_eV` (elements,) is counted from the first element, and leaves out the masses.
     """
 
+    n_whole_trials = 20  # before each row, if a trial evaluates the whole box
+
     def __init__(
         self, box: Box, kelvin: float, targets: Mapping[str, float], generator: np.random.Generator
     ) -> None:
@@ -198,6 +201,11 @@ class Swaps:
     def is_local(self) -> bool:
         """True if a trial evaluates only the neighbours of its atom, so that there are many."""
         return bool(self.tables or self.is_native)
+
+    @property
+    def is_by_fix(self) -> bool:
+        """True if LAMMPS makes the trials. Its fix atom/swap does so only on one rank."""
+        return not self.tables and (self.is_native or self.box.comm.size == 1)
 
     @property
     def _kappa_eV(self) -> float:
@@ -225,7 +233,7 @@ class Swaps:
         """Switch the swaps on, or give them another μ and κ. `Box.set_up` must follow."""
         box, self.mu_eV = self.box, mu_eV - mu_eV[0]
         self.kappa_kT = kappa_kT or self.kappa_kT
-        if self.tables:
+        if not self.is_by_fix:
             return
         mus, half = self.mu_eV / box.units.energy_eV, self._kappa_eV / box.units.energy_eV / 2
         seed, types = seed_of(self.generator), f"types {' '.join(map(str, self.types))}"
@@ -238,7 +246,8 @@ class Swaps:
             box.do(f"fix quorum_swaps all quorum/swap {trials} {ensemble}")
         else:
             self._add_term(mus, half)
-            trials, zeros = f"{EVERY} 20 {seed} {self.kelvin}", " 0" * len(mus)
+            trials = f"{EVERY} {self.n_whole_trials} {seed} {self.kelvin}"
+            zeros = " 0" * len(mus)
             box.do(
                 f"fix quorum_swaps all atom/swap {trials} ke no semi-grand yes {types} mu{zeros}"
             )
@@ -255,6 +264,8 @@ class Swaps:
         """Make the trials that precede `EVERY` steps, unless a fix of LAMMPS makes them."""
         if self.tables:
             sweep(self.box, self.tables, self.make_constraint(), seed_of(self.generator))
+        elif not self.is_by_fix:
+            try_changes(self.box, self.make_constraint(), self.n_whole_trials, self.generator)
 
     def make_constraint(self) -> Constraint:
         kT_eV = thermal_energy_eV(self.kelvin)
@@ -309,6 +320,6 @@ class Swaps:
 
     def own_energy_eV(self) -> float:
         """The part of LAMMPS's potential energy that is of the swaps, not of the potential."""
-        if self.is_local:
+        if self.is_native or not self.is_by_fix:
             return 0.0
         return self.box.scalar_of_fix("quorum_term") * self.box.units.energy_eV
