@@ -36,7 +36,7 @@ class IsingRunner:
 
     def check_phase(self, context):
         facts = {"masses_Da": dict.fromkeys(MASSES, 60.0), "n_members": len(self._changes)}
-        return facts | {"volume_at_rest_A3": 12.0, "bulk_energy_eV": 10.0}
+        return facts | {"volume_at_rest_A3": 12.0, "bulk_energy_eV": 10.0, "defects": []}
 
     def run_job(self, context, job, facts):
         lattice = _Lattice(context.store.phase, self._couplings_eV)

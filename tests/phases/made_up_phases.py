@@ -151,6 +151,7 @@ def use(monkeypatch, models):
         return lambda context, *job: block_of(models[context.store.phase.name], context, *job[:3])
 
     facts = {"masses_Da": MASSES, "n_members": 0, "volume_at_rest_A3": 12.0, "bulk_energy_eV": 10.0}
+    facts["defects"] = []
     monkeypatch.setattr(job_kinds, "run_state", drawn(state_block))
     monkeypatch.setattr(job_kinds, "run_anchor", drawn(anchor_block))
     monkeypatch.setattr(

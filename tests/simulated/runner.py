@@ -86,6 +86,7 @@ class SimulatedRunner:
         facts = {
             "masses_Da": {symbol: mass_Da(symbol) for symbol in self.material.symbols},
             "is_eam": True,
+            "defects": [],
             "n_members": self.material.n_members,
             "volume_at_rest_A3": VOLUME_A3,
             "bulk_energy_eV": float(BOLTZMANN_EV_K * guess_K / 0.012),

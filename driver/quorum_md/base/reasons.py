@@ -85,6 +85,7 @@ class Kind(StrEnum):
     STRAINED = auto()
     ONE_ARRANGEMENT = auto()
     HOMOGENEITY_RANGE = auto()
+    POINT_DEFECTS = auto()
     UNRESOLVED_CROSSING = auto()
     NO_TRANSITION = auto()
     UNRESOLVED_TRANSITION = auto()

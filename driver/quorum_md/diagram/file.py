@@ -39,13 +39,13 @@ from .nuclei import FirstOrderNuclei, Oscillators, PathIntegralNuclei
 from .parent import AtOrder, Minimum, ParentBasis
 from .reference import MeasuredCell, MissingElectrons, ReferenceCorrection
 from .results import MeltingRange
-from .solubility import Solute
+from .solubility import Defect, Solute
 from .surface import Surface
 from .vacancy import VacancyEnergy
 
 KEY = "diagram"  # of that part
 # The fields that earlier versions lack have defaults.
-FORMAT = Format("quorum-md diagram", 6)
+FORMAT = Format("quorum-md diagram", 7)
 _ADVICE = "write it with `quorum phases phases.toml --analyse --json`"
 _MOST_BYTES = 2**29  # of the unpacked data
 
@@ -66,6 +66,7 @@ RECORDS: dict[str, Any] = {
     "at order": AtOrder,
     "constant": Constant,
     "correction": Correction,
+    "defect": Defect,
     "diagram": DiagramData,
     "domain": Domain,
     "element fractions": ElementFractions,

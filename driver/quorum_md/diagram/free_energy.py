@@ -18,7 +18,7 @@ from .antisites import TwoSublattices
 from .correction import Correction, Term
 from .distances import MemberDistances
 from .domain import HELD, NEAR, OUTSIDE, Domain, JudgedState, SampledRange
-from .solubility import Solute
+from .solubility import Defect, Solute
 from .surface import FRACTION, TEMPERATURE, Surface
 
 HBAR2_EV_DA_A2 = HARTREE_EV * BOHR_A**2 / DALTON_ELECTRON_MASSES  # ħ²
@@ -127,6 +127,7 @@ class FreeEnergy(Restorable):
     lattice: str = ""  # the same for all parts of one solution; "" for other phases
     # the states at which it was unstable, each with its change; None in earlier formats
     failures: tuple[JudgedState, ...] | None = None
+    defects: tuple[Defect, ...] = ()  # of a crystal in a T–x diagram; its runs lack them
 
     @property
     def has_members(self) -> bool:

@@ -23,7 +23,7 @@ _ELEMENT = "(?P<element>[A-Z][a-z]?)"
 _NUMBER = r"(?P<number>\d{1,3}(?:\.\d{1,9})?)?"
 _SUM_TOLERANCE_PERCENT = 0.101  # as for three times 33.3
 _PARTS = 100_000  # a formula has five decimals
-_INTERSTITIAL = {"H", "B", "C", "N", "O"}
+INTERSTITIAL = {"H", "B", "C", "N", "O"}
 _EXAMPLES = '"Ti-6Al-4V wt%" or "Ti90Al6V4 wt%"'
 
 
@@ -85,7 +85,7 @@ def _read_percentages(text: str) -> dict[str, float]:
 def warn_of_interstitials(structure: str, elements: Iterable[str]) -> None:
     """Warn if a metallic lattice is to have elements on its sites that usually lie between them."""
     names = {*elements}
-    small = sorted(names & _INTERSTITIAL)
+    small = sorted(names & INTERSTITIAL)
     if structure in ("fcc", "bcc", "hcp") and 0 < len(small) < len(names):
         warn(
             f"formula: puts {' and '.join(small)} on the sites of {structure}, although such atoms "

@@ -29,6 +29,7 @@ from ..system.phase import Phase
 from ..system.system import wants_all_states
 from .alloy_terms import rounding_terms
 from .centring import fit_centring, judge_centring
+from .defects import judge_interstitials, list_defects
 from .link.member_term import link_members
 from .link.term import Links
 from .measurements import Mean, error_of
@@ -305,6 +306,7 @@ def make_free_energy(runs: PhaseRuns, analytic: AnalyticPart, fit: Surface) -> F
         local_reasons=tuple(local_reasons),
         how_to_keep=_advise_on_unsampled(runs),
         solutes=measure_solutes(runs, analytic),
+        defects=list_defects(runs),
         volumes_A3=np.array([(volume.value_eV, error_of(volume, volumes)) for volume in volumes]),
         aliases=phase.aliases,
         lattice=phase.solution_lattice,
@@ -516,6 +518,7 @@ def _doubts(runs: PhaseRuns) -> list[Reason]:
     phase = runs.phase
     doubts = judge_box(phase, runs.system.per)
     doubts += judge_faults(runs.store.facts({}).get("faults", ()))
+    doubts += judge_interstitials(runs)
     if phase.is_one_arrangement:
         text = f"{phase.name} is one arrangement, whose difference from others is in no error"
         advice = "give the random alloy by its structure and formula"

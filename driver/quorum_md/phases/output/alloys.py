@@ -77,7 +77,7 @@ def _describe_axis(system: System, left_out: Container[str]) -> str:
             f"{shares if is_pseudo_binary else 'both elements share all sites'} of {names}"
         )
     if names := ", ".join(crystal.name for crystal in crystals if crystal.is_ordered):
-        clauses.append(f"antisites give the range of {names}; structural vacancies are not covered")
+        clauses.append(f"antisites give the range of {names}; vacancies are only estimated")
     return "; ".join(clauses)
 
 

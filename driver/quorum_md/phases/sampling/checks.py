@@ -23,6 +23,7 @@ from ..system.grid import State
 from .anchor_run import energy_at, scaled_box
 from .box import Box, JobContext
 from .chemistry.swaps import Exchanges, Swaps, explain_failed_swaps
+from .defects import DEFECTS, measure_defects
 from .potential import check_scalable
 from .probe import choose_trial_state, probe_potential
 from .scatter import scatter_eV
@@ -56,6 +57,7 @@ def checked_facts(context: JobContext) -> dict[str, Any]:
         with Box(context, phase.name, log, ideal_frame(context, state, generator)) as box:
             facts = _facts(box, state)
             frame = box.look()[0]
+        at_rest = frame
         spacing_A = facts["volume_at_rest_A3"] ** (1 / 3)
         noise_A = generator.normal(0, _RATTLE * spacing_A, (phase.n_atoms, 3))
         frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
@@ -75,6 +77,7 @@ def checked_facts(context: JobContext) -> dict[str, Any]:
                 box.set_up()
         if phase.is_quenched:
             facts["scatter_eV"] = scatter_eV(context, log)
+        facts[DEFECTS] = measure_defects(context, log, at_rest)
     if faults := [*probed.probe.faults, *context.potential.findings.get("faults", ())]:
         facts["faults"] = faults
     return facts | {"probe": probed}

@@ -7,5 +7,6 @@ from ...base.files import Format
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
 # Version 2 keeps no frames of its states, and has no pair potentials. Version 3 has no antisites.
 # Version 4 has no molten solutions without swaps. Version 5 holds no sublattices.
-FACTS, FORMAT = "phase.json", Format("quorum-md phases", 6)
+# Version 6 has no static defects.
+FACTS, FORMAT = "phase.json", Format("quorum-md phases", 7)
 RESTORE = "put it back from a copy, or give another [output] folder"
