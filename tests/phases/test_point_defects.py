@@ -19,6 +19,7 @@ from quorum_md.lammps.box import Frame
 from quorum_md.phases import analyse, run
 from quorum_md.phases.execution import runner
 from quorum_md.phases.execution.preparation import checked
+from quorum_md.phases.sampling import defects as static
 from quorum_md.phases.sampling.defects import StaticDefect, find_voids
 from quorum_md.phases.system.choices import read_choices
 from quorum_md.phases.system.facts import FORMAT
@@ -141,3 +142,17 @@ def test_an_alloy_is_doubted_only_if_its_solute_prefers_voids(tmp_path):
     first["energy_eV"] = on_site["energy_eV"] + 0.1
     write_json(stored, FORMAT.stamped(content))
     assert [*analyse(path).free_energy("diamond", 600).reason_kinds] == ["point_defects"]
+
+
+def test_a_potential_that_fails_for_a_defect_is_not_refused(tmp_path, monkeypatch):
+    def fail(box, _):
+        box.do("no_such_command")
+
+    monkeypatch.setattr(static, "_relax_around", fail)
+    script = f"pair_style eam/alloy\npair_coeff * * {POTENTIALS}/NiAlH_jea.eam.alloy Ni Al\n"
+    phases = 'B2 = { structure = "cesiumchloride", formula = "NiAl", fractions = [0.4, 0.6] }'
+    elements = 'elements = ["Ni", "Al"]'
+    file = read_phases(write(tmp_path, script, "temperatures_K = [300, 400]", phases, "", elements))
+    with pytest.warns(QuorumWarning, match="the defects of B2: .* will be doubtful"):
+        facts = checked(runner.LammpsRunner(), file, read_choices(file.folder), MPI.COMM_SELF)[2]
+    assert facts["B2"]["defects"] is None

@@ -51,7 +51,8 @@ class Defect(NamedTuple):
     def make_untested_reason(phase: str) -> Reason:
         """Return the doubt on a phase whose folder has no energies of defects."""
         fact = f"the vacancies and interstitials of {phase} are not tested yet"
-        return Reason(Kind.POINT_DEFECTS, fact, "resume the run, which needs no further steps")
+        advice = "resume the run, which tests them without further steps, or says why it cannot"
+        return Reason(Kind.POINT_DEFECTS, fact, advice)
 
     def dissolve(
         self, kelvin: float, slope_eV: float, fraction: float, elements: tuple[str, ...]

@@ -14,7 +14,7 @@ _MOST_BETWEEN = 0.05  # interstitials for each atom of their element on a site
 
 
 def _read_defects(runs: PhaseRuns) -> list[StaticDefect] | None:
-    """Return the defects of a phase; None if it needs some, and its folder is older than these."""
+    """Return the defects of a phase; None if it needs some, and its folder has none."""
     if not needs_defects(runs.phase, runs.system.file.settings.potential.atom_style):
         return []
     stored = runs.store.facts({}).get(DEFECTS)

@@ -16,6 +16,8 @@ from scipy.optimize import minimize
 from scipy.spatial import Voronoi
 
 from ...base.arrays import Array
+from ...base.reasons import problem_in
+from ...errors import QuorumError, warn
 from ...lammps.box import Frame
 from ...structures.composition import INTERSTITIAL
 from ...structures.symmetry import find_equivalent_sites
@@ -75,15 +77,29 @@ def make_host(phase: Phase) -> list[str]:
     return [*symbols]
 
 
-def measure_defects(context: JobContext, log: Path, start: Frame) -> list[dict[str, Any]]:
-    """Return the fact `DEFECTS` of a phase, from its ideal sites in about the right cell."""
+def measure_defects(context: JobContext, log: Path, start: Frame) -> list[dict[str, Any]] | None:
+    """Return the fact `DEFECTS` of a phase, from its ideal sites in about the right cell.
+
+    It is None if the potential fails for a defect, which the runs themselves never meet.
+    """
     phase = context.store.phase
     pressure_GPa = context.system.pressures_GPa[0]
     if not needs_defects(phase, context.potential.table.atom_style):
         return []
-    stored: list[dict[str, Any]] = context.store.facts({}).get(DEFECTS, [])
+    stored: list[dict[str, Any]] | None = context.store.facts({}).get(DEFECTS)
     if context.store.has_blocks and stored and stored[0]["pressure_GPa"] == pressure_GPa:
         return stored
+    try:
+        return [defect._asdict() for defect in _relax_defects(context, log, start, pressure_GPa)]
+    except QuorumError as error:
+        warn(f"{problem_in(error).fact}; the results that they could move will be doubtful")
+        return None
+
+
+def _relax_defects(
+    context: JobContext, log: Path, start: Frame, pressure_GPa: float
+) -> Iterator[StaticDefect]:
+    phase = context.store.phase
 
     def open_box(frame: Frame) -> Evaluator:
         label = f"the defects of {phase.name}"
@@ -93,13 +109,11 @@ def measure_defects(context: JobContext, log: Path, start: Frame) -> list[dict[s
         host = _relax_crystal(box, pressure_GPa)
         host_eV = box.evaluate(host.cell_A, host.scaled @ host.cell_A)[0]
         per_atom_eV = (host_eV + box.virial_eV().trace() / 3) / box.n_atoms
-    found = []
     for element, share, frame, centre in _list_defects(context, host):
         n_added = len(frame.types) - len(host.types)
         with open_box(frame) as box:
             energy_eV = _relax_around(box, centre) - host_eV - n_added * per_atom_eV
-        found.append(StaticDefect(element, n_added, share, float(energy_eV), pressure_GPa))
-    return [defect._asdict() for defect in found]
+        yield StaticDefect(element, n_added, share, float(energy_eV), pressure_GPa)
 
 
 def _list_defects(context: JobContext, host: Frame) -> Iterator[tuple[str, float, Frame, Array]]:
