@@ -479,3 +479,16 @@ def test_soft_bcc_copper_in_the_default_box_has_the_free_energy_of_a_large_one(t
     found = diagram.free_energy("bcc", 1280)
     assert found.verdict == "ok"
     assert abs(found.mean + 4.11976) < 2 * np.hypot(found.sampling_error, 0.00009) < 0.0008
+
+
+@pytest.mark.slow
+def test_molten_silicon_has_its_bias_in_the_error_and_meets_the_default_goal(tmp_path):
+    """Coexistence gives 1671.4 K: Zhu et al., doi:10.1016/j.commatsci.2020.110065."""
+    script = "pair_style sw\npair_coeff * * Si.sw Si\n"
+    phases = 'diamond = { structure = "diamond", formula = "Si" }\nmelt = { melt = "Si" }'
+    diagram = diagram_of(tmp_path, script, "temperatures_K = [1500, 1800]", phases)
+    (found,) = diagram.transitions
+    assert found.verdict == "ok" and abs(found.mean - 1671.4) < 2.5 * found.sampling_error
+    of_melt_K = 3 / 200 / found.entropy_k * found.mean
+    assert found.size_error == pytest.approx(of_melt_K, rel=0.03)
+    assert 0.9 < found.sampling_error / np.hypot(0.005 * found.mean, of_melt_K) < 1.001

@@ -58,3 +58,12 @@ def test_the_reference_fluid_has_its_stated_pole():
         dynamics.run(np.tile([FLUID_STRENGTH, 0], (100, 1)), 0.015, 0.06)
         frames.append(frame._replace(scaled=dynamics.positions_A / frame.cell_A.diagonal()))
     assert abs(shells.fit_pole(frames[10:]) - shells.FLUID_POLE) < 0.05
+
+
+@pytest.mark.parametrize(("power", "openness"), [(1.0, 0.0), (0.3, 1.0)])
+def test_only_a_melt_without_a_high_peak_is_open(monkeypatch, power, openness):
+    """The peak is that of hard spheres near freezing, or as low as that of silicon."""
+    lengths = np.linspace(3, 10, 200)
+    factors = compute_factors(lengths) ** power
+    monkeypatch.setattr(shells, "_measure_structure_factors", lambda _: (lengths, factors))
+    assert shells.measure_openness([]) == openness

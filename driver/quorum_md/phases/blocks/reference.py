@@ -17,6 +17,7 @@ PUBLISHED_EXCESS_KT = 20.2436  # stored works from the ideal gas and carried val
 LEAST_MELT = 200  # atoms, or molecules; the terms in 1/N do not describe a smaller one
 SIZE_ERROR_KT = 0.5  # of a whole box: what the terms in 1/N leave
 MELT_SIZE_ERROR_KT = 0.2  # the same for a melt of one element, with the noise of its S
+OPEN_MELT_ERROR_KT = 3.0  # more for one that is not densely packed: the bias of molten silicon
 LAYER_ERROR_KT = 2.0  # of a layer that is kept from sliding: kT for each of its two modes
 TIMESTEP_ERROR_KT = 0.0013  # of an atom: what the usual time step leaves
 PAIR_TIMESTEP_PART = 0.4  # of that, by way of a pair potential

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import itertools
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -21,6 +22,7 @@ from ..blocks.reference import (
     LAYER_ERROR_KT,
     LEAST_MELT,
     MELT_SIZE_ERROR_KT,
+    OPEN_MELT_ERROR_KT,
     SIZE_ERROR_KT,
     compute_fluid_correction_kT,
 )
@@ -42,7 +44,7 @@ from .columns import ODD, TOO_HOT, Column
 from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
 from .phonons import PhononTerm, measure_phonon_term
-from .shells import compute_shell_term_kT
+from .shells import compute_shell_term_kT, measure_openness
 
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
@@ -72,6 +74,7 @@ class PhaseRuns:
         self.rungs_K = list_rungs_K(*system.temperatures_K)
         self._means: dict[tuple[str, State, int], StateMeans] = {}
         self._composition_terms_kT: dict[tuple[State, ...], float] = {}
+        self._openness: dict[State, float] = {}
         self._shell_terms_kT: dict[tuple[State, bool], float] = {}
         self.update()
 
@@ -163,7 +166,24 @@ class PhaseRuns:
         of_shells_kT = (
             np.mean([abs(self.measure_shell_term_kT(state)) for state in self.anchors]) / 2
         )
-        return float(np.hypot(of_shells_kT, MELT_SIZE_ERROR_KT / phase.n_atoms))
+        of_noise_kT = MELT_SIZE_ERROR_KT / phase.n_atoms
+        return math.hypot(of_shells_kT, of_noise_kT, self.estimate_open_melt_error_kT())
+
+    def estimate_open_melt_error_kT(self) -> float:
+        """Return the part of that error that an element has if its melt is not densely packed.
+
+        The coldest state tells this. A fluid without a crystal may only be far from freezing.
+        """
+        phase = self.phase
+        is_plain = len(phase.counts) == 1 and not phase.molecule and phase.freedom != "fixed"
+        has_crystal = not all(other.is_melt for other in self.system.phases)
+        if not (phase.is_melt and is_plain and has_crystal and phase.n_atoms < _LARGE_MELT):
+            return 0.0
+        state = min(self.states)
+        if state not in self._openness:
+            first = self.store.blocks("state", state)[0]
+            self._openness[state] = has_frames(first) and measure_openness(unpack_frames(first))
+        return OPEN_MELT_ERROR_KT * self._openness[state] / phase.n_atoms
 
     def _compute_composition_term_eV(self, state: State) -> float:
         """Return the finite-size term of a mixed melt, from a state and those near it."""

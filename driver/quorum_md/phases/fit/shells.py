@@ -21,6 +21,7 @@ _SMOOTHING = 0.2
 _HALF_WIDTH = 1.2  # of the fit around the peak
 _DEGREE = 4  # of 1/S, which is smooth as the direct correlation has a short range
 _N_ITERATIONS = 30
+_OPEN_HEIGHTS = 1.6, 1.9  # of the peak; silicon has 1.0 to 1.4 as it melts, and metals 2.1 to 3
 _LEAST_DECAY = 0.35  # κ of a deeply supercooled melt; a sharper peak is beyond the first order
 
 
@@ -47,8 +48,7 @@ def sum_images_kT(pole: complex, cell: Array) -> float:
 def fit_pole(frames: Sequence[Frame]) -> complex:
     """Return the pole of S at its main peak; that of the reference fluid if there is none."""
     lengths, factors = _measure_structure_factors(frames)
-    weights = np.exp(-(((lengths - _PEAKS[:, None]) / _SMOOTHING) ** 2))
-    peak = _PEAKS[(weights @ factors / weights.sum(axis=1)).argmax()]
+    peak = _PEAKS[_smooth(lengths, factors).argmax()]
     is_near = np.abs(lengths - peak) < _HALF_WIDTH
     design = np.vander(lengths[is_near] - peak, _DEGREE + 1)
     coefficients = np.eye(_DEGREE + 1)[-1] / factors[is_near].max()
@@ -61,6 +61,18 @@ def fit_pole(frames: Sequence[Frame]) -> complex:
     roots = (root for root in np.roots(coefficients) if root.imag > 0)
     nearest = min(roots, key=abs, default=FLUID_POLE - peak)
     return complex(peak + nearest.real, max(nearest.imag, _LEAST_DECAY))
+
+
+def measure_openness(frames: Sequence[Frame]) -> float:
+    """Return 1 for a melt with directed bonds, whose S has no high peak, and 0 for a dense one."""
+    height = _smooth(*_measure_structure_factors(frames)).max()
+    return float(np.interp(height, _OPEN_HEIGHTS, (1.0, 0.0)))
+
+
+def _smooth(lengths: Array, factors: Array) -> Array:
+    """Return S at the wave numbers `_PEAKS`."""
+    weights = np.exp(-(((lengths - _PEAKS[:, None]) / _SMOOTHING) ** 2))
+    return np.asarray(weights @ factors / weights.sum(axis=1))
 
 
 def _reduce_cell(frame: Frame) -> Array:

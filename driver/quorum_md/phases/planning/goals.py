@@ -218,4 +218,18 @@ def _goal_of(diagram: FittedDiagram, transition: Transition) -> float:
             np.ptp(system.temperatures_K) or transition.temperature_K
         )
     goal = max(goal, diagram.find_resolution_K(transition))
-    return float(goal if given_K else max(goal, _half_model_error(transition)))
+    if given_K:
+        return float(goal)
+    goal = max(goal, _half_model_error(transition))
+    return math.hypot(goal, *_list_open_melt_errors(diagram, transition))
+
+
+def _list_open_melt_errors(diagram: FittedDiagram, transition: Transition) -> list[float]:
+    """Return the allowances for open melts in a transition, which alone may exceed its goal."""
+    kT_eV = BOLTZMANN_EV_K * transition.temperature_K
+    stencils = transition.balance.stencils
+    return [
+        stencils[fit.name].weights.sum() * kT_eV * fit.runs.estimate_open_melt_error_kT()
+        for fit in diagram.fits
+        if fit.name in stencils
+    ]

@@ -255,8 +255,8 @@ class StateTable:
 class GoalTable:
     """The sampling errors at which the run ends."""
 
-    # error of every transition; by default 0.5 % of its temperature, or half its model error.
-    # With [dft] the default is 1 %, and 2 % in a T–x diagram
+    # error of every transition; by default 0.5 % of its temperature, or half its model error, and
+    # more for a covalent melt. With [dft] the default is 1 %, and 2 % in a T–x diagram
     error_K: float = 0.0
     # error of a transition along the pressure; by default that part of the range of pressures which
     # error_K is of the range of temperatures; at one temperature, 0.5 % of it
