@@ -121,10 +121,9 @@ def _list_defects(context: JobContext, host: Frame) -> Iterator[tuple[str, float
     phase = context.store.phase
     cell_A, scaled, types = host
     symbols = context.symbols_of(types)
-    kinds = find_equivalent_sites(phase.unit) if has_sublattices(phase) else []
-    for site, count in zip(
-        *np.unique(kinds, return_index=True, return_counts=True)[1:], strict=True
-    ):
+    kinds = find_equivalent_sites(phase.unit) if has_sublattices(phase) else np.empty(0, int)
+    _, sites, counts = np.unique(kinds, return_index=True, return_counts=True)
+    for site, count in zip(sites, counts, strict=True):
         frame = Frame(cell_A, np.delete(scaled, site, 0), np.delete(types, site))
         yield symbols[site], float(count / len(kinds)), frame, scaled[site]
     for element in list_interstitials(phase):
