@@ -51,7 +51,7 @@ def judge_interstitials(runs: PhaseRuns) -> list[Reason]:
     limit_eV = -thermal_energy_eV(runs.system.temperatures_K[1]) * math.log(_MOST_BETWEEN)
     reasons = []
     for element, _, _, on_site_eV, _ in (defect for defect in found if not defect.n_added):
-        between_eV = min(x.energy_eV for x in found if x.element == element and x.n_added)
+        between_eV = min(defect.energy_eV for defect in found if defect[:2] == (element, 1))
         if between_eV - on_site_eV < limit_eV:
             fact = (
                 f"{name} has {element} on its sites, but an interstitial has "

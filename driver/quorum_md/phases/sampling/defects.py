@@ -129,7 +129,8 @@ def _list_defects(context: JobContext, host: Frame) -> Iterator[tuple[str, float
     for element in list_interstitials(phase):
         (guest,) = context.types_of([element])
         groups = phase.alloy.groups if phase.alloy else []
-        site = int(np.isin(symbols, [x for own in groups if element in own for x in own]).argmax())
+        neighbours = [name for group in groups if element in group for name in group]
+        site = int(np.isin(symbols, neighbours).argmax())
         for void in find_voids(host, site):
             yield element, 1.0, Frame(cell_A, np.vstack([scaled, void]), np.r_[types, guest]), void
         if phase.alloy:
