@@ -137,8 +137,10 @@ def test_two_ranks_share_the_boxes_of_links(tmp_path):
 
 
 @pytest.mark.slow
-def test_two_ranks_give_an_ideal_solution_its_binomial_law(tmp_path):
+def test_two_ranks_give_an_ideal_solution_its_binomial_law(tmp_path, monkeypatch):
     """With fix atom/swap, whose ranks share their random numbers, the variance is 1/4 too large."""
+    for name in "ENABLE_HEAVY_YIELD", "POLLS_BEFORE_YIELD", "DEVICE_COLLECTIVES":
+        monkeypatch.delenv(f"MPIR_CVAR_{name}")  # ranks that sleep take ten minutes for the trials
     script = "pair_style lj/smooth/linear 5.0\npair_coeff * * 0.02 3.405\n"
     phases = 'fcc = { structure = "fcc", formula = "ArKr", fractions = [0, 1], lattice_A = 5.3 }'
     state = "temperatures_K = [30, 32]"
