@@ -304,6 +304,7 @@ _JOINT_NEEDS = [
     ),
     # PLUMED scales the forces before it, so the thermostat must come later
     (_split(bias="energy"), _split(bias_script="early", thermostat="langevin")),
+    (_split(bias_fix="plumed", barostat="iso aniso xy z piston"), _split(bias_script="early")),
     (_split(bias_script="early"), _split(bias="colvar energy")),
     # exchanges at sparse rows would alias the undamped vibration of the cell to a slow motion
     (_split(program="remd", barostat="iso aniso xy z"), _split(stride="dense")),

@@ -27,6 +27,7 @@ SOUND = {
 }
 UNSOUND = {
     "temp/berendsen": Combination(thermostat="berendsen"),
+    "rotation": Combination(mistake="stopped-rotation", thermostat="svr"),
     "viscous": Combination(mistake="viscous"),
     "single precision": Combination("ase", "single-precision", moves="swaps", forces="single"),
     "different models": Combination("client", "two-models-for-two-systems", "systems"),

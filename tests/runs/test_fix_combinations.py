@@ -174,6 +174,8 @@ def test_a_bias_or_stress_that_changes_is_refused(tmp_path, commands, cure, word
         ("boundary s s s\nvelocity all create 300 1 rot yes", True),
         ("boundary s s s\nvelocity all create 300 1\nvelocity all zero angular", True),
         ("boundary s s s\nvelocity all create 300 1", False),
+        ("orthogonal box = (0 0 0) to (50 50 50)\nvelocity all create 300 1 rot yes", True),
+        ("orthogonal box = (0 0 0) to (9 9 9)\nvelocity all create 300 1 rot yes", False),
         ("boundary p p s\nvelocity all create 300 1 rot yes", False),
     ],
 )

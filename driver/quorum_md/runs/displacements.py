@@ -21,7 +21,7 @@ MARK = "quorum: displacements 1: "  # with the version of the format
 _LINE = re.compile(
     rf"{MARK}type (\S+) at (\S+) A\^3/atom, from step (\d+) every (\d+), in A\^2:(.* 0)\s*$"
 )
-_MOST_OF_BULK_A3 = 200.0  # for each atom; in a larger box, a cluster that rotates seems to flow
+MOST_OF_BULK_A3 = 200.0  # for each atom; in a larger box, a cluster that rotates seems to flow
 _LEAST_SHARE = 0.4  # of the averaged steps, which can show that atoms do not flow
 
 
@@ -73,7 +73,7 @@ def judge_displacements(recorded: Sequence[Displacements], steps: Integers) -> t
     There are none if that job is too short to show them.
     """
     jobs = [[*job] for _, job in groupby(recorded, lambda x: (x.first_step, x.interval))]
-    jobs = [job for job in jobs if job[0].volume_A3 < _MOST_OF_BULK_A3]
+    jobs = [job for job in jobs if job[0].volume_A3 < MOST_OF_BULK_A3]
     if not jobs:
         return ()
 

@@ -17,6 +17,7 @@ from ...base.arrays import Array
 from ...base.reasons import Kind, Reason
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from ..conditions import Trait
+from ..displacements import MOST_OF_BULK_A3
 from ..momenta import FREE, UNKNOWN, Momenta, measure_momenta
 from ..run import Run
 from .fix_styles import UNKNOWN_STYLE, Role
@@ -80,13 +81,17 @@ def measure_heating_by_rotation(fix: Fix, script: Script) -> float:
     """
     fixes = script.fixes.values()
     has_torque = any(x.is_bias or x.has_role(Role.FRICTION) for x in fixes)
-    stays_at_rest = script.is_isolated and script.lacks_rotation and not has_torque
     is_stopped = any(x.style == "momentum" and "angular" in x.args for x in fixes)
-    if not (_GLOBAL_THERMOSTAT.match(fix.style) and (stays_at_rest or is_stopped)):
+    if not (_GLOBAL_THERMOSTAT.match(fix.style) and (script.lacks_rotation or is_stopped)):
         return 0.0
-    if fix.group != "all" or has_held_atoms(script):
+    if fix.group not in script.groups.sets or has_held_atoms(script):
         return 0.0
-    n_degrees = 3 * script.groups.bound([script.groups.sets["all"]])[1]
+    n_atoms = script.groups.bound([script.groups.sets[fix.group]])[1]
+    volume_A3 = math.prod(row[k] for k, row in enumerate(script.cell_A))
+    is_cluster = script.is_isolated or volume_A3 > MOST_OF_BULK_A3 * n_atoms
+    if not (is_stopped or (is_cluster and not has_torque)):
+        return 0.0
+    n_degrees = 3 * n_atoms
     compute = script.thermometers.get(fix.identity, f"{fix.identity}_temp")
     if not 6 < n_degrees < math.inf or script.computes.get(compute, ("",))[0] == "temp/rotate":
         return 0.0
