@@ -49,7 +49,7 @@ def run_shell(script, folder):
     done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True)
     said = f"{done.stdout[-3000:]}\n{done.stderr[-3000:]}"
     assert done.returncode == 0, said
-    print(said)
+    (folder / "said.txt").write_text(said)
     return VERDICT.findall(done.stdout)
 
 

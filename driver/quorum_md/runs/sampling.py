@@ -79,7 +79,8 @@ class Sampling(Restorable):
             )
         fields.setdefault("states_thermostat", fields.get("states_temperature", True))
         fields["displacements"] = tuple(
-            Displacements(*x[:-1], tuple(x[-1])) for x in fields.get("displacements", ())
+            Displacements(*x)._replace(squares_A2=tuple(x[-1]))
+            for x in fields.get("displacements", ())
         )
         fields["unsupported"] = tuple(Unsupported(*x) for x in fields.get("unsupported", ()))
         fields |= {key: tuple(fields.get(key, ())) for key in ("harmless", "prefixes")}
