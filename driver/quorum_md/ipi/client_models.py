@@ -13,8 +13,8 @@ from .model import Models
 
 _VERSION = 1
 _NEW_RUN = (
-    "or remove the line <?quorum-clients?> from RESTART to go on with a new model, and discard the "
-    "earlier steps in averages"
+    "or remove the line <?quorum-clients?> from RESTART to go on with a new model of as many "
+    "members, and discard the earlier steps in averages"
 )
 
 
