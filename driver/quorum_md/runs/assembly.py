@@ -90,7 +90,7 @@ def _drop_learning(run: Run) -> tuple[Run, int]:
         fact = f"swaps learn their chains until step {step}, and are exact only afterwards"
         doubt = Reason(Kind.SHORT_RUN, fact, advice_in_steps(2 * step))
         return replace(run, doubts=(*run.doubts, doubt)), 0
-    note = f"left out: the steps before {step}, in which swaps learned their chains"
+    note = f"left out: the steps before {run.steps[rows[0]]}, in which swaps learned their chains"
     return run.part(rows).with_note(note), len(run.steps) - len(rows)
 
 

@@ -165,14 +165,16 @@ class Relaxation(Restorable):
             return result
         reason = own[0] if own else max(found or unseen, key=lambda x: x.shortfall)
         # the estimate from a short run is noisy, and mostly too low
-        steps = 2 * max(x.shortfall for x in found + unseen) * self.n_steps
+        worst = max(found + unseen, key=lambda x: x.shortfall)
+        steps = 2 * worst.shortfall * self.n_steps
         advice = advice_in_steps(steps + self.n_discarded_steps)
         if self.n_runs > 1:
             advice += " in each run"
         if self.where and not (own or self.is_exchange):
             advice += f" at {self.where}"
-        if not own and reason.advice:
-            advice += f" ({reason.advice})"
+        instead = worst.advice if worst in unseen else "" if own else reason.advice
+        if instead:
+            advice += f" ({instead})"
         others = [x for x in result.reason_details if x not in own]
         reason = Reason(reason.kind, reason.fact, advice, reason.level, steps)
         return doubted(replace(result, reason_details=others), reason)
@@ -192,7 +194,7 @@ class Relaxation(Restorable):
         for name, state, moved, _ in self.motions:
             if state == "creeps":
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
-                unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"
+                unless = "" if atomic_number(name) else "or dump the atoms, which may show a crystal"
                 yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
         limit = _SWAPS_FOR_CELL if is_of_cell else LEAST_SWAPS
         swaps = np.fmin(self.swaps, self.tried_swaps)
