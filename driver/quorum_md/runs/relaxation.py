@@ -194,7 +194,9 @@ class Relaxation(Restorable):
         for name, state, moved, _ in self.motions:
             if state == "creeps":
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
-                unless = "" if atomic_number(name) else "or dump the atoms, which may show a crystal"
+                unless = (
+                    "" if atomic_number(name) else "or dump the atoms, which may show a crystal"
+                )
                 yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
         limit = _SWAPS_FOR_CELL if is_of_cell else LEAST_SWAPS
         swaps = np.fmin(self.swaps, self.tried_swaps)
