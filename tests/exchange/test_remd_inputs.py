@@ -30,7 +30,7 @@ def folder(tmp_path):
         shutil.copy(INPUTS / "slurm" / name, tmp_path)
     for old, new in [
         ("n = 6 ", "n = 2 "),
-        ("attempts = 1000", "attempts = 4"),
+        ("attempts = 400", "attempts = 4"),
         ("every = 100", "every = 2"),
         ("trajectory = 10", "trajectory = 2"),
         ("trials = 100", "trials = 10"),

@@ -12,7 +12,7 @@ from ..averages.equilibration import count_outlying_start, frames_to_discard, tr
 from ..averages.timeseries import block_length
 from ..base.alarm_terms import EXTRAPOLATED
 from ..base.arrays import Array
-from ..base.reasons import Detail, Kind, Reason
+from ..base.reasons import Kind, Reason
 from ..base.tables import fluctuates
 from ..units import ipi_unit
 from .bias_actions import judge_changes
@@ -90,8 +90,11 @@ def _drop_learning(run: Run) -> tuple[Run, int]:
         fact = f"swaps learn their chains until step {step}, and are exact only afterwards"
         doubt = Reason(Kind.SHORT_RUN, fact, advice_in_steps(2 * step))
         return replace(run, doubts=(*run.doubts, doubt)), 0
-    note = Detail(f"left out: the steps before {run.steps[rows[0]]}, in which swaps learned")
-    return run.part(rows).with_note(note), len(run.steps) - len(rows)
+    if not run.exchange:  # each of its states would repeat this
+        run = run.with_note(
+            f"left out: the steps before {run.steps[rows[0]]}, in which swaps learn"
+        )
+    return run.part(rows), len(run.steps) - len(rows)
 
 
 def _find_momenta(run: Run) -> Momenta | None:
