@@ -107,7 +107,8 @@ def test_a_spectrum_needs_two_frames_in_a_period_and_no_rows(tmp_path, stride, i
 def test_the_density_needs_all_atoms(tmp_path):
     run, path = run_of(tmp_path, n=60), molecules(tmp_path / "run.extxyz", range(0, 600, 10))
     assert not kinds(run, "density", trajectories=path)
-    assert kinds(replace(run, n_atoms=64), "density", trajectories=path) == ["wrong_positions"]
+    of_part = kinds(replace(run, n_atoms=64), "density", trajectories=path)
+    assert of_part == ["wrong_positions", "short_run"]  # nor does it show how all atoms move
 
 
 @pytest.mark.parametrize(("filled", "expected"), [(1, []), (0.8, []), (0.5, ["wrong_boundary"])])

@@ -220,10 +220,8 @@ def test_two_integrators_are_named_as_the_cause():
 
 
 def test_an_average_needs_no_energy():
-    logs = [
-        simulate(f"{COPPER}{NVT}thermo_style custom step temp press {x}\nrun 4000", f"log.{x}1")
-        for x in ("", "pe")
-    ]
+    output = "compute motion all msd\nthermo_style custom step temp press vol c_motion[4]"
+    logs = [simulate(f"{COPPER}{NVT}{output} {x}\nrun 4000", f"log.{x}1") for x in ("", "pe")]
     without, whole = (average(load_runs(log, discard=20), "press") for log in logs)
     assert (without.mean, without.sampling_error) == (whole.mean, whole.sampling_error)
     assert without.verdict == "ok"

@@ -158,7 +158,12 @@ class Relaxation(Restorable):
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
         result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
         found = [*own, *self._shortfalls(is_of_cell)]
-        unseen = [*self._unseen(frames)]
+        # runs that disagree have few independent frames at any length
+        is_average = (
+            isinstance(result, Reweighted) and Kind.RUNS_DISAGREE not in result.reason_kinds
+        )
+        may_be_glass = is_average and self.may_be_glass and not self.motions
+        unseen = [*self._unseen(frames, _UNSEEN_OF_BULK if may_be_glass else _UNSEEN)]
         if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
             result = doubted(result, _UNCOUNTED)
         if not (found or unseen):
@@ -210,8 +215,7 @@ class Relaxation(Restorable):
             instead = "or add hotter states" if self.is_exchange else "or try more swaps in a step"
             yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
-    def _unseen(self, frames: float) -> Iterator[Reason]:
-        limit = _UNSEEN_OF_BULK if self.may_be_glass and not self.motions else _UNSEEN
+    def _unseen(self, frames: float, limit: float) -> Iterator[Reason]:
         if not self.shows_motion and frames < limit:
             fact = (
                 f"there are {frames:.0f} independent frames, and a run that does not show whether "

@@ -364,7 +364,8 @@ def compute_model_averages(
                     subject=name,
                 )
             )
-    if run.relaxation and run.relaxation.lacks_counts:  # the trajectories show the swaps
+    # the trajectories show the swaps and the motion
+    if run.relaxation and (run.relaxation.lacks_counts or not run.relaxation.shows_motion):
         runs = along.runs if (along := along_trajectories(runs, (), files)) else runs
     if plain := [name for name in names if name != FREE_ENERGY]:
         positions = _first_of_positions(run, plain)

@@ -18,6 +18,7 @@ from typing import Any
 from ...base.files import Format, fingerprint, read_json, sha256_of, write_atomically, write_json
 from ...base.reasons import Problem
 from ...errors import QuorumError, few
+from ...models.dft.reference import FERROMAGNETS
 from ...phases.system.system import System
 from ...verification.results import MOST_DISTANCE
 from ..common.fitter import find_start
@@ -135,7 +136,7 @@ class DiagramRounds:
             dft.single_points,
             dft.check_atoms,
         ]
-        keys += sorted(x for x, moment in dft.magnetic_moments.items() if not moment)
+        keys += [x for x in FERROMAGNETS if dft.magnetic_moments.get(x) == 0]
         return [*keys, dft.ordered_below_K] if dft.ordered_below_K else keys
 
     @property
