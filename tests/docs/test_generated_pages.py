@@ -62,8 +62,7 @@ def test_the_run_files_on_the_pages_are_those_of_quorum_new():
     pin = read_pin(str(templates / "pin.toml")).settings
     assert first_toml("melting-points.md", PinInput) == pin
     remd = read_remd(str(templates / "run.toml")).settings
-    shorter = replace(remd.exchange, attempts=remd.exchange.attempts // 10)
-    assert first_toml("replica-exchange.md", RemdInput) == replace(remd, exchange=shorter)
+    assert first_toml("replica-exchange.md", RemdInput) == remd
 
 
 def content_of(group):

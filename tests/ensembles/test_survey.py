@@ -28,6 +28,7 @@ SOUND = {
 UNSOUND = {
     "temp/berendsen": Combination(thermostat="berendsen"),
     "rotation": Combination(mistake="stopped-rotation", thermostat="svr"),
+    "cov(K, K + U)": Combination("ase", thermostat="nve", temperature="420", seed=628209),
     "viscous": Combination(mistake="viscous"),
     "single precision": Combination("ase", "single-precision", moves="swaps", forces="single"),
     "different models": Combination("client", "two-models-for-two-systems", "systems"),

@@ -31,6 +31,8 @@ _NOTED = 0.03
 _DOUBTED_IF_GIVEN = 0.05
 _DOUBTED_IF_STATED = 0.2
 _DOUBTED_IF_HEATED = 0.01  # an excess that the run's own moves may have caused
+# A canonical total energy varies by at least ⟨K⟩kT. No noise explains so small a part of that.
+_CONSTANT_ENERGY = 0.01
 _SAME_SETTING = 1e-5  # relative difference of two lengths or pressures, from the digits printed
 # runs whose kinetic energy is meant to deviate, or deviates for a cause that has its own reason
 _NOT_THERMAL = {Trait.MODE_TEMPERATURES, Trait.FROZEN_CENTROIDS, Trait.INTEGRATED_TWICE}
@@ -202,7 +204,9 @@ def heat_ratio(run: Run) -> tuple[float, float]:
             added_eV = run.n_held * run.kT_eV / 2
         if unit_eV and (kinetic_eV := unit_eV * column.values - added_eV).mean() > 0:
             total_eV = kinetic_eV + ensemble.reference_energies(run.energies_eV, run.reference)
-            return covariance_ratio(total_eV, kinetic_eV, float(kinetic_eV.mean()) * run.kT_eV)
+            expected_eV2 = float(kinetic_eV.mean()) * run.kT_eV
+            ratio, error = covariance_ratio(total_eV, kinetic_eV, expected_eV2)
+            return ratio, 0.0 if total_eV.var() < _CONSTANT_ENERGY * expected_eV2 else error
     return _UNKNOWN
 
 
