@@ -88,7 +88,8 @@ def test_a_stopped_run_has_code_3_and_resumes(cause):
 
     Path("EXIT").unlink(missing_ok=True)
     text = re.sub("<total_time>.*</total_time>", "", Path("RESTART").read_text())
-    last = int(re.search(r"<step>\s*(\d+)", text)[1]) + 3
+    step = re.search(r"<step>\s*(\d+)", text)  # a signal may take i-PI back to step 0
+    last = (int(step[1]) if step else 0) + 3
     Path("RESTART").write_text(re.sub(r"<total_steps>\s*\d+", f"<total_steps>{last}", text))
     server = start(Path.cwd(), *OURS, "RESTART")
     serve_in_thread()
