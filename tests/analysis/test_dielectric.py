@@ -27,6 +27,7 @@ def run_of(tmp_path_factory):
     text = lammps_like.one(None, range(9), table=table)
     log = lammps_like.write(tmp_path_factory.mktemp("run"), text, script=script)
     (first,) = quorum_md.load_runs(log, discard=0)
+    first = replace(first, relaxation=replace(first.relaxation, may_be_glass=False))
 
     def run_of(energies_eV=None, unit="", **columns):
         n = len(next(iter(columns.values())))

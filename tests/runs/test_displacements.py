@@ -127,7 +127,9 @@ def test_the_dump_that_a_log_names_is_read_unless_another_log_names_it(tmp_path)
 def test_a_damaged_dump_that_nobody_asked_for_refuses_nothing(tmp_path):
     log = run_mixture(tmp_path, 400, dump=DUMP)
     (tmp_path / "run.dump").write_text("ITEM: TIMESTEP\nnothing\n")
-    assert quorum_md.average(log, "pe").verdict == "ok"
+    damaged = quorum_md.average(log, "pe")
+    (tmp_path / "run.dump").unlink()
+    assert str(damaged) == str(quorum_md.average(log, "pe"))
 
 
 @pytest.mark.slow

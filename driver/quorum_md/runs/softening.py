@@ -80,8 +80,9 @@ def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
     volumes_A3 = _read_changing_volumes_A3(run, rows)
-    if volumes_A3 is None and not _list_amplitudes2(run) and is_spread_static(result):
-        return []  # heat that is only assumed does not count where the limit of ε does not
+    is_warm = min(_list_amplitudes2(run), default=0.0) > min(_MARGINS_BY_AMPLITUDE_KB)
+    if volumes_A3 is None and not is_warm and is_spread_static(result):
+        return []  # only heat that the run shows counts where the limit of ε does not
     enthalpies_eV = committee.driving_eV[rows]
     if volumes_A3 is not None:
         enthalpies_eV = enthalpies_eV + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
