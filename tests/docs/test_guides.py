@@ -106,6 +106,7 @@ def test_each_potential(tmp_path):
         ("learn", ["quorum new learn"], "DFT, 300 K"),
         ("phases", ["quorum new phases", "--json cu.json"], "fcc → melt"),
     ],
+    ids=["remd", "pin", "learn", "phases"],
 )
 def test_the_template_of_a_guide(tmp_path, page, commands, output):
     page = f"docs/how-to/{page}.md"
