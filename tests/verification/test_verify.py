@@ -353,7 +353,7 @@ def test_runs_and_results_that_cannot_serve(here):
     twice.calc = SinglePointCalculator(twice, energy=0.0)
     for runs, trajectory, dft, message in (
         (replace(run, n_beads=4), "small.dump", done, "that of each bead"),
-        (run, "large.dump", done, "dump all"),
+        (run, "large.dump", done, "108 atoms, not 32"),
         (run, (), done, "--trajectory"),
         (run, "small.dump", [*done, twice], "given twice"),
         (run, "small.dump", [atoms.copy() for atoms in done], "no energy"),
