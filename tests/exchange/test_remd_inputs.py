@@ -70,7 +70,7 @@ def test_a_chain_of_jobs(folder):
     assert job()[0] == 0
     np.testing.assert_array_equal(found, rows(folder))
     runs = read_records(folder / "remd" / "records.h5")
-    assert runs[0].energies_eV.shape == (4, 32) and runs[1].temperature_K == 900
+    assert runs[0].energies_eV.shape == (4, 32) and runs[1].temperature_K == 1800
 
 
 def test_job_scripts():

@@ -8,6 +8,7 @@ import quorum_md
 from lammps_tools import run_lammps
 from quorum_md import cli
 from quorum_md.runs.conditions import is_made_of_cubes
+from quorum_md.runs.ipi.settings import has_fixed_shape
 
 ARGON = """log log.lammps
 units metal
@@ -165,3 +166,17 @@ run {steps}
     assert "learn their chains" in " ".join(
         quorum_md.average(tmp_path / "log.lammps", "pe").reasons
     )
+
+
+@pytest.mark.parametrize(("height", "expected"), [(20, False), (16.33, True)])
+def test_the_shape_of_a_cell_is_read_from_the_checkpoint_that_starts_i_pi(
+    tmp_path, height, expected
+):
+    cell = f"<cell> [10, 0, 0, 0, 10, 0, 0, 0, {height}] </cell>"
+    (tmp_path / "start.restart").write_text(f"<simulation><system>{cell}</system></simulation>")
+    (tmp_path / "input.xml").write_text(
+        "<simulation><system><initialize><file mode='chk'> start.restart </file></initialize>"
+        "<motion><dynamics mode='npt'><barostat mode='isotropic'/></dynamics></motion>"
+        "</system></simulation>"
+    )
+    assert has_fixed_shape(tmp_path / "input.xml", "") == expected

@@ -237,24 +237,30 @@ def masses_of_input(path: PathLike, prefix: str) -> Masses:
 
 def has_fixed_shape(path: PathLike, prefix: str) -> bool:
     """Return whether an isotropic barostat scales a cell that is not made of cubes."""
-    from ...structures.trajectory import Trajectory
-
     with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
         system = _find_system(Path(path), prefix)
         moving = (x for x in system.iter("dynamics") if x.get("mode") in MOVING_CELL)
-        if all(last(x, "barostat").get("mode") not in _ISOTROPIC for x in moving):
-            return False
-        numbers = read_numbers(last(system, "cell")) or read_numbers(
-            last(system, "initialize/cell")
-        )
-        if len(numbers) == 9:
-            return not is_made_of_cubes(np.reshape(numbers, (3, 3)).T)
-        if numbers:
-            return not (np.allclose(numbers[3:], 90) and is_made_of_cubes(np.diag(numbers[:3])))
-        start = Trajectory(Path(path).parent / read_own_text(last(system, "initialize/file")))
-        start.needs_steps = False
-        return not is_made_of_cubes(start.first().cells[0])
+        if any(last(x, "barostat").get("mode") in _ISOTROPIC for x in moving):
+            return not _starts_in_cubes(system, Path(path).parent)
     return False
+
+
+def _starts_in_cubes(system: Element, folder: Path) -> bool:
+    """Return whether the first cell of a system is made of cubes; its files are in a folder."""
+    from ...structures.trajectory import Trajectory
+
+    numbers = read_numbers(last(system, "cell")) or read_numbers(last(system, "initialize/cell"))
+    file = last(system, "initialize/file")
+    path = folder / read_own_text(file)
+    if not numbers and file.get("mode", "chk").strip() == "chk":
+        numbers = read_numbers(last(_find_system(path, None), "cell"))
+    elif not numbers:
+        start = Trajectory(path)
+        start.needs_steps = False
+        return is_made_of_cubes(start.first().cells[0])
+    if len(numbers) == 9:
+        return is_made_of_cubes(np.reshape(numbers, (3, 3)).T)
+    return np.allclose(numbers[3:], 90) and is_made_of_cubes(np.diag(numbers[:3]))
 
 
 def masses_beside(trajectory: PathLike) -> Masses:
