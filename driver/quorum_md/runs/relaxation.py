@@ -162,8 +162,8 @@ class Relaxation(Restorable):
         is_average = (
             isinstance(result, Reweighted) and Kind.RUNS_DISAGREE not in result.reason_kinds
         )
-        may_be_glass = is_average and self.may_be_glass and not self.motions
-        unseen = [*self._unseen(frames, _UNSEEN_OF_BULK if may_be_glass else _UNSEEN)]
+        is_strict: bool = is_average and self.may_be_glass and not self.motions
+        unseen = [*self._unseen(frames, _UNSEEN_OF_BULK if is_strict else _UNSEEN)]
         if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
             result = doubted(result, _UNCOUNTED)
         if not (found or unseen):
