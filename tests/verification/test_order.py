@@ -60,7 +60,7 @@ class Ising(Calculator):
 
     @property
     def probabilities(self):
-        """Of the levels. The relaxation of the springs changes them by about a percent."""
+        """The probabilities of the levels. Relaxed springs change them by about a percent."""
         weights = [math.comb(8, k) ** 2 for k in range(9)] * np.exp(-self.levels_kT)
         return weights / weights.sum()
 

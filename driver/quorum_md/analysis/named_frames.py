@@ -12,7 +12,7 @@ from ..errors import QuorumError, QuorumWarning
 from ..observables import Trajectory, compute_many
 from ..runs.relaxation import Relaxation
 from ..runs.run import Run
-from ..structures.beside import list_logs_of
+from ..structures.beside import find_writing_logs
 from ..structures.scan import frame_format
 from .motion import Survey
 from .same_run import check_same_run
@@ -48,7 +48,7 @@ def add_named_motions(run: Run) -> Run:
 def _is_own(path: str, run: Run) -> bool:
     """Return whether no other log names a file. That run may have overwritten it."""
     own = {*map(os.path.realpath, run.table.files)}
-    return all(os.path.realpath(log) in own for log in list_logs_of(path))
+    return all(os.path.realpath(log) in own for log in find_writing_logs(path))
 
 
 def _follow(run: Run, paths: list[str], elements: list[str] | None) -> Relaxation:

@@ -27,11 +27,11 @@ from ..models.prediction import Prediction
 from ..observables import load_function
 from ..runs.extxyz import ASSUMED, DRIVING, MEMBERS, POTENTIALS, SCORED
 from ..runs.frame_evidence import EVIDENCE_COLUMNS, EVIDENCE_KEYS
-from ..runs.ipi.settings import list_inputs_of, masses_beside
+from ..runs.ipi.settings import find_writing_inputs, masses_beside
 from ..runs.read import Request, read_runs
 from ..runs.run import Run
 from ..runs.thermostat import CANONICAL_KEY
-from ..structures.beside import facts_beside, list_logs_of
+from ..structures.beside import facts_beside, find_writing_logs
 from ..structures.formats import STATE
 from ..structures.read import iter_as_written, iter_frames
 from ..structures.scan import frame_format, scan
@@ -190,8 +190,8 @@ class _Scorer:
 
 def _find_canonical_run(trajectory: Path) -> Run | None:
     """Return the run whose log or input lies beside a trajectory, if nothing is against it."""
-    request = Request(tuple(list_logs_of(str(trajectory))), discard=0)
-    if not request.files and len(inputs := list_inputs_of(trajectory)) == 1 and inputs[0].main:
+    request = Request(tuple(find_writing_logs(str(trajectory))), discard=0)
+    if not request.files and len(inputs := find_writing_inputs(trajectory)) == 1 and inputs[0].main:
         properties = inputs[0].file(inputs[0].main, inputs[0].system_of(trajectory))
         request = replace(request, files=(properties,), input_path=inputs[0].path)
     with suppress(QuorumError), warnings.catch_warnings():

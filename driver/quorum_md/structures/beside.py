@@ -59,7 +59,7 @@ def search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
     return _beside(dump, may_guess, Path(dump).parent.stat().st_mtime_ns)
 
 
-def list_logs_of(dump: str) -> list[Path]:
+def find_writing_logs(dump: str) -> list[Path]:
     """Return the logs beside a dump that name it as their output."""
     path = Path(dump)
     logs = []

@@ -272,7 +272,7 @@ def masses_beside(trajectory: PathLike) -> Masses:
     return Masses()
 
 
-def list_inputs_of(trajectory: PathLike) -> list[IpiInput]:
+def find_writing_inputs(trajectory: PathLike) -> list[IpiInput]:
     """Return the inputs beside a trajectory that name it as their output."""
     path = Path(trajectory)
     files = sorted(path.parent.glob("*.xml"))[:_MOST_INPUTS]
