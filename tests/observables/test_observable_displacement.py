@@ -248,4 +248,4 @@ def test_few_default_lags_say_how_far_diffusion_is_fitted():
     frames = walk(np.random.default_rng(0), 120, {"Li": 4}, 0.1)
     assert "max_lag=24" in msd(frames).notes[-1]
     longer = msd(frames, max_lag=24)
-    assert len(longer.axes[0].values) == 24 and "max_lag" not in "".join(longer.notes)
+    assert len(longer.axes[0].values) == 24 and "max_lag" not in str(longer.notes)

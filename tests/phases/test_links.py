@@ -95,6 +95,39 @@ def test_a_link_has_the_exact_differences_and_their_errors(gap, state):
     assert not any(link.fault for link in links)
 
 
+def onsager_kT(coupling):
+    """The free energy of a spin of the square Ising lattice, whose critical coupling is 0.44."""
+    cosines = np.cos(np.pi * (np.arange(400) + 0.5) / 400)
+    modes = np.cosh(2 * coupling) ** 2 - np.sinh(2 * coupling) * np.add.outer(cosines, cosines)
+    return -np.log(2) - np.log(modes).mean() / 2
+
+
+def test_the_error_covers_an_order_that_the_surrogate_never_visits():
+    """The surrogate is a disordered Ising lattice, and the potential an ordered one."""
+    low, middle, high = (onsager_kT(0.35 + x) for x in (-1e-3, 0, 1e-3))
+    bonds = N * (low - high) / 2e-3
+    variance = N * (2 * middle - low - high) / 1e-6
+    rng = np.random.default_rng(0)
+    scores = []
+    for _ in range(10):
+        block = Gap(scatter=0.02).draw(rng, STATE, 2000)
+        for side in (FORWARD, BACKWARD):
+            own = bonds + variance**0.5 * block[side + "unlike_pairs"][:, 0]
+            block[side + "potential_eV"] -= K * 1000 * 0.12 * own
+        link = estimate_link(STATE, N, [block])
+        value_kT, error_kT = link.free_energy_kT
+        miss_kT = value_kT - onsager_kT(0.47) + middle
+        scores.append(miss_kT / np.array([error_kT, np.hypot(error_kT, link.bias_kT)]))
+    without_allowance, with_allowance = rms(np.array(scores)[:, 0]), rms(np.array(scores)[:, 1])
+    assert without_allowance > 4 and 0.2 < with_allowance < 1
+
+
+def test_a_potential_with_the_order_of_its_surrogate_has_no_such_allowance():
+    rng = np.random.default_rng(0)
+    links = [estimate_link(STATE, N, [Gap(of_volume=2).draw(rng, STATE, 200)]) for _ in range(30)]
+    assert np.mean([x.ordering_kT for x in links]) < 0.1 * links[0].free_energy_kT.error
+
+
 def test_a_response_without_fluctuations_enters_the_error_before_it_fails_the_check():
     rng = np.random.default_rng(0)
     plain, small, large = (

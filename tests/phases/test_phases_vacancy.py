@@ -12,6 +12,7 @@ from made_up_phases import K, Model, correlated, diagram_of, replace_start, rms,
 from test_phases_lammps import diagram_of as diagram_of_lammps
 
 from quorum_md.cli import main
+from quorum_md.diagram.vacancy import estimate_images_eV
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.plugin import build
 from quorum_md.lammps.stability import LEAVES_SITES, MELTS
@@ -58,16 +59,39 @@ def draw(monkeypatch, lag_eV=0.0, relaxation_eV=0.5, shift_eV=0.0, **replaced):
     replace_start(monkeypatch, "vacancy", lambda *_: None)
 
 
+def error_of_runs_eV(found, kelvins, n_atoms):
+    """Return the error without the allowance for images, which the exact answers here lack."""
+    return np.sqrt(found.sampling_error**2 - estimate_images_eV(found.mean, kelvins, n_atoms) ** 2)
+
+
+@pytest.mark.parametrize(
+    ("n_atoms", "kelvin", "formation_eV", "images_meV"),
+    [
+        (108, 1330, 1.272, 1.8),
+        (128, 0, 3.575, 6.5),
+        (128, 3700, 3.575, 11.1),
+        (144, 2400, 2.807, 26),
+    ],
+    ids=["Cu", "cold W", "hot W", "Si"],
+)
+def test_the_allowance_covers_the_images(n_atoms, kelvin, formation_eV, images_meV):
+    """The effects are those of relaxed, harmonic boxes of two sizes."""
+    assert 0.2 < 1e-3 * images_meV / estimate_images_eV(formation_eV, kelvin, n_atoms) < 2.5
+
+
 @pytest.mark.slow
 def test_vacancy_meets_its_goal_with_true_errors(monkeypatch, tmp_path):
     draw(monkeypatch)
     kelvins, scores = np.array([940.0, 1100.0, 1180.0]), []
     for seed in range(8):
         more = f"[goal]\nvacancy_meV = 10\n[run]\nseed = {seed}"
-        found = diagram_of(tmp_path / str(seed), COPPER, RANGE, more).vacancy("fcc", kelvins)
-        assert (found.sampling_error <= 0.01).all()
+        diagram = diagram_of(tmp_path / str(seed), COPPER, RANGE, more)
+        found = diagram.vacancy("fcc", kelvins)
+        n_atoms = read_system(str(tmp_path / str(seed) / "phases.toml")).phases[0].n_atoms
+        errors_eV = error_of_runs_eV(found, kelvins, n_atoms)
+        assert (errors_eV <= 0.01).all()
         assert found.verdict == "ok"
-        scores += [*(found.mean - formation_eV(kelvins)) / found.sampling_error]
+        scores += [*(found.mean - formation_eV(kelvins)) / errors_eV]
     assert 0.6 < rms(scores) < 1.4
     shifts = OFFSETS_EV - SPREADS_EV**2 / (2 * K * 1100)
     assert found.members[:, 1] - found.mean[1] == pytest.approx(shifts, abs=0.008)
@@ -149,9 +173,10 @@ def harmonic_score(folder, pressure_GPa, goal_meV, seed=1):
     state = f"temperatures_K = 40\npressure_GPa = {pressure_GPa}"
     more = f"[goal]\nvacancy_meV = {goal_meV}\n[run]\natoms = 32\nseed = {seed}"
     found = diagram_of_lammps(folder, SCRIPT, state, ARGON, more).vacancy("fcc", 40)
-    assert found.sampling_error < 1e-3 * goal_meV
+    error_eV = error_of_runs_eV(found, 40, 32)
+    assert error_eV < 1e-3 * goal_meV
     assert found.reason_kinds[0] == "finite_size"
-    return (found.mean - vacancy_eV(40, pressure_GPa)) / found.sampling_error
+    return (found.mean - vacancy_eV(40, pressure_GPa)) / error_eV
 
 
 @pytest.mark.slow

@@ -23,6 +23,7 @@ from quorum_md.verification.sample import Sample
 from quorum_md.verification.shells import Pairs, find_shells_A
 from quorum_md.verification.shifts import shift_of_average
 from quorum_md.verification.single_points import frames_wanted
+from quorum_md.verification.small_run import per_atom
 
 KT_EV = thermal_energy_eV(800)
 SITES = bulk("Mo", "bcc", a=3.2, cubic=True) * 2
@@ -101,6 +102,22 @@ def verify_order(model, reference, path, seed=0, n_points=20):
     error = math.hypot(shift.point_error[0], shift.run_error[0], orders.std() / len(orders) ** 0.5)
     z = (orders.mean() + shift.value[0] - reference.probabilities @ ORDERS) / error
     return z, [reason.kind for reason in judge_order(sample)], batches
+
+
+@pytest.mark.parametrize("coupling_kT", [0.12, 0.16])
+def test_the_free_energy_of_a_cell_that_is_not_pushed(coupling_kT):
+    model = Ising(0.05)
+    reference = Ising(coupling_kT)
+    exact_kT = -np.log(model.probabilities @ np.exp(model.levels_kT - reference.levels_kT))
+    scores = []
+    for seed in range(4):
+        sample = draw_sample(model, None, seed, 200)[0]
+        take([sample], [calculate(x, reference) for x in frames_wanted([sample], 20, [])])
+        shift = per_atom(sample).shift
+        error_eV = np.hypot(shift.point_error, shift.run_error)
+        assert 16 * error_eV > order.estimate_ordering_eV(sample) > 0.05 * KT_EV
+        scores.append((shift.value - exact_kT * KT_EV / 16) / error_eV)
+    assert np.abs(scores).max() < 3
 
 
 def test_a_swap_changes_the_push_as_the_numbers_of_pairs_do():

@@ -288,10 +288,11 @@ class TrajectoryObservables:
         numbers = [k for k in pooled_order(runs) if k in group.numbers]
         ordered = [parts[k][1] for k in numbers]
         values = np.concatenate([series.values for series in ordered])
-        notes = [f"{name}: {note}" for note in merged([series.notes for series in ordered])]
-        if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
-            notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
-        own = [note for series in ordered for note in series.notes]
+        # the members of a property, such as a dipole, do not move the atoms
+        needless = DYNAMICS if runs[0].energies_eV.shape[1] == 1 else None
+        of_runs = [[note for note in series.notes if note != needless] for series in ordered]
+        notes = [f"{name}: {note}" for note in merged(of_runs)]
+        own = [note for of_run in of_runs for note in of_run]
         doubts = {note.kind: note for note in own if isinstance(note, Reason)}
         if name.partition(":")[0] in _CHEMICAL_ORDERS and self._has_frozen_order:
             doubts[_FROZEN_ORDER.kind] = _FROZEN_ORDER

@@ -20,6 +20,9 @@ from .surface import Stencil, Surface
 
 _DILUTE = 0.01  # largest fraction of empty sites
 _LEAST_ATOMS = 100
+# The images of a vacancy change G_f by about so many kT and such a part of it, over the atoms
+_IMAGES_KT = 8.0
+_IMAGES_PART = 0.2
 
 
 @dataclass(frozen=True)
@@ -43,7 +46,9 @@ class VacancyEnergy(Restorable):
         flat = states.reshape(-1, 3)
         mean_eV = self.fit(flat)
         crystal = LinearCombination.at(self.crystal, flat)
-        error_eV = np.sqrt(self.fit.variance(Stencil.at(flat)) + crystal.sampling_error**2)
+        variance_eV2 = self.fit.variance(Stencil.at(flat)) + crystal.sampling_error**2
+        images_eV = estimate_images_eV(mean_eV, flat[:, 0], self.crystal.n_atoms)
+        error_eV = np.sqrt(variance_eV2 + images_eV**2)
         shifts_eV, noise_eV = _evaluate_members(self.shifts, flat)
         reasons = [x for pair in zip(flat, mean_eV, strict=True) for x in self._judge(*pair)]
         far = crystal.judge_members(counts_links=False) if self.crystal.distances else []
@@ -81,6 +86,12 @@ class VacancyEnergy(Restorable):
             fact = f"over {_DILUTE:.0%} of the sites of {crystal.name} are empty: vacancies meet"
             reasons.append(Reason(Kind.UNBOUND_VACANCY, fact))
         return [*crystal.judge(state), *reasons]
+
+
+def estimate_images_eV(formation_eV: Array, kelvins: Array, n_atoms: int) -> Array:
+    """Return the likely difference (m,) of G_f (m,) in a box from that in an infinite crystal."""
+    of_entropy_eV = _IMAGES_KT * BOLTZMANN_EV_K * kelvins
+    return np.asarray(np.hypot(of_entropy_eV, _IMAGES_PART * formation_eV) / n_atoms)
 
 
 def _evaluate_members(surface: Surface | None, states: Array) -> tuple[Array, Array]:

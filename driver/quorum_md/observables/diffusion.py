@@ -207,10 +207,11 @@ _WINDOW_STARTS = (0.02, 0.05, 0.1, 0.2, 0.3, 0.5)  # the same for the longest wi
 _SHORT_CURVATURE, _CURVATURE = 1.0, 2.0
 _NEGLIGIBLE = 0.02  # relative curvature that does not matter
 _PS_FS = 1e3
-DYNAMICS = (
-    "reweighting changes the distribution of initial conditions only: the motion from there on "
-    "remains that of the driving potential, so this model error leaves out how members differ in "
-    "their dynamics"
+DYNAMICS = Reason(  # reweighting changes the distribution of initial conditions only
+    Kind.NO_REWEIGHTING,
+    "the atoms move by the driving potential, so this model error leaves out how members differ "
+    "in their dynamics",
+    "run single members (`quorum import --member`), and take the spread of their results",
 )
 
 

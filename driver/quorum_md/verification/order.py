@@ -71,12 +71,12 @@ def _name_obstacle(sample: Sample) -> tuple[str, str] | None:
     return None
 
 
-def _fit_push(sample: Sample) -> _Push | None:
+def _fit_push(sample: Sample, n_points: int | None = None) -> _Push | None:
     """Return the part of the fit of ΔV that follows the order, if there is a fit.
 
     One that is too poor for the correction is used too. Its error is a jackknife over the folds.
     """
-    difference = sample.difference()
+    difference = sample.difference(n_points)
     if difference.fold_weights is None:
         return None
     design = sample.order_table - sample.order_table.mean(axis=0)
@@ -89,6 +89,18 @@ def _fit_push(sample: Sample) -> _Push | None:
     most_kT = difference.rest_eV.std(ddof=1) / sample.kT_eV
     size_kT = pushes_kT.mean(axis=1).std()
     return _Push(weights_eV.mean(axis=1), float(size_kT), float(min(error_kT, most_kT)))
+
+
+def estimate_ordering_eV(sample: Sample, n_points: int | None = None) -> float:
+    """Return what DFT gains in the whole cell by its own order, to second order; 0 without swaps.
+
+    It bounds the error of a free energy whose order is not tested by a pushed simulation.
+    """
+    if len({atoms.numbers.tobytes() for atoms in sample.frames.structures}) == 1:
+        return 0.0
+    push = _fit_push(sample, n_points)
+    scatter_kT = sample.difference(n_points).energies_eV.std(ddof=1) / sample.kT_eV
+    return float(sample.kT_eV * (push.size_kT if push else scatter_kT) ** 2 / 2)
 
 
 def _respond(sample: Sample) -> _Response | None:

@@ -14,7 +14,7 @@ from ..diagram.reference import judge_latent_part
 from ..runs.run import Run
 from ..units import EV_A3_GPA
 from . import averages
-from .order import judge_order
+from .order import estimate_ordering_eV, judge_order
 from .reference_terms import judge_settings, measure_mesh
 from .results import doubts_on, doubts_on_choice
 from .sample import Sample
@@ -58,6 +58,7 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
     if can_correct_size(sample, difference):
         correction = compute_size_correction(sample, difference)
         shift = shift_of_free_energy(difference, sample.kT_eV, correction)
+    shift = shift._replace(run_error=np.hypot(shift.run_error, estimate_ordering_eV(sample, n)))
     shift = Judged(shift, []).times(1 / sample.n_atoms).shift
     if mesh := measure_mesh(sample):
         run_error_eV = np.hypot(shift.run_error, mesh.error_eV)

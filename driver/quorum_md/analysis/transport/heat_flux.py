@@ -23,6 +23,10 @@ _COMPUTE = re.compile(r"\bc_\w+")
 _DEEPEST, _LONGEST = 20, 2000  # variables within variables; characters of a formula with all
 _BONDED = ("bond", "angle", "dihedral", "improper")
 _CONSTRAINTS = ("shake", "rattle", "rigid")  # fixes whose forces are part of the stress
+# Pair styles whose energy of an atom depends on distances alone, so that `stress/atom` serves
+_CENTRAL = re.compile(
+    r"(lj|buck|born|morse|coul|eam|table|soft|yukawa|zbl|gauss|mie|nm|beck|tip4p|ufm|zero|none)\b"
+)
 
 
 @dataclass(frozen=True)
@@ -214,7 +218,19 @@ def _of_stress(name: str, script: Script, terms: list[str]) -> list[Reason]:
     if many_body and style == "stress/atom":
         text = f"compute {name} (stress/atom) gives a wrong flux for {many_body[0]}s"
         faults.append(Reason(Kind.WRONG_CURRENT, text, "write centroid/stress/atom NULL virial"))
+    if style == "stress/atom" and (angular := _list_angular_styles(script)):
+        text = f"compute {name} (stress/atom) gives only an approximate flux for {angular[0]}"
+        advice = "write centroid/stress/atom NULL virial, or fit a committee if LAMMPS refuses that"
+        faults.append(Reason(Kind.WRONG_CURRENT, text, advice))
     return faults
+
+
+def _list_angular_styles(script: Script) -> list[str]:
+    """Return the pair styles of a run that are not known to depend on distances alone."""
+    styles = [*script.pair_style[:1]]
+    if styles and styles[0].startswith("hybrid"):
+        styles = [words[2] for words in script.pair[1:] if words[2:]]
+    return [style for style in styles if not _CENTRAL.match(style)]
 
 
 def _of_terms(name: str, keywords: Words, terms: list[str], remedy: str) -> list[Reason]:

@@ -58,11 +58,16 @@ class Link:
     log_volume: Measured
     variance_kT2: float  # of the gap of the box, over its atoms
     mismatch_kT: Measured  # the effect of a response that the gap's fluctuations do not explain
+    ordering_kT: float  # what the potential gains by its own chemical order, to second order
 
     @property
     def bias_kT(self) -> float:
-        """The likely size of the third cumulant's term."""
-        return _SKEW_BIAS * self.variance_kT2 / 2
+        """The likely size of the higher cumulants' terms.
+
+        The order is seen from the surrogate's side alone. Near an ordering transition, the whole
+        gain is several times that of second order.
+        """
+        return float(np.hypot(_SKEW_BIAS * self.variance_kT2 / 2, self.ordering_kT))
 
     @property
     def fault(self) -> str:
@@ -102,7 +107,18 @@ def estimate_link(state: State, n_atoms: int, blocks: Sequence[Block]) -> Link:
         volume,
         width.value,
         mismatch,
+        _measure_ordering(_remove_composition(*sides)[0]) / n_atoms,
     )
+
+
+def _measure_ordering(forward: Rows) -> float:
+    """Return half the variance of the gap that follows the unlike pairs, less that by chance."""
+    n_rows, n_slow = forward.slow.shape
+    variances = [
+        without(forward.gaps, [*forward.slow.T[:n]])[0].var() * n_rows / (n_rows - n - 1)
+        for n in (1, n_slow)
+    ]
+    return float(max(variances[0] - variances[1], 0.0) / 2)
 
 
 def _read_rows(state: State, blocks: Sequence[Block], side: str) -> Rows:
