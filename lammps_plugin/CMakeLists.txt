@@ -93,4 +93,4 @@ foreach(folder IN LISTS packages)
 endforeach()
 target_link_options(quorum_torch PRIVATE "-Wl,--disable-new-dtags,--no-as-needed")
 target_link_libraries(quorum_torch PRIVATE metatomic_torch metatensor_torch metatensor
-  torch torch_cpu c10 pthread)
+  torch torch_cpu c10 pthread ${CMAKE_DL_LIBS})

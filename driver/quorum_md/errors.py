@@ -30,14 +30,21 @@ class UnfinishedError(QuorumError):
         self.result = result
 
 
+class ModelLostError(Exception):
+    """A GPU or its server has failed. No handler of a failed simulation may take it for one."""
+
+
 class QuorumWarning(UserWarning):
     """A warning for the user; the message is one sentence."""
 
 
 def as_sentence(error: BaseException) -> QuorumError | None:
-    """Turn a lack of memory, disk space or torch into a `QuorumError`; None for other errors."""
+    """Turn a lack of memory, disk space, torch or a GPU into a `QuorumError`; else None."""
     if isinstance(error, QuorumError):
         return error
+    if isinstance(error, ModelLostError):
+        advice = "look for what it wrote, or for too little memory, and resume the run"
+        return QuorumError(f"{error}; {advice}")
     if isinstance(error, MemoryError):
         return QuorumError(f"there is not enough memory ({error}); ask for more")
     if isinstance(error, OSError) and error.errno in _FULL:

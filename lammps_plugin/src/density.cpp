@@ -5,6 +5,10 @@
 #include "common/cells.cpp"
 #include "density/kept_neighbors.h"
 #include "density/kernel.cpp"
+#include "gpu/committee.cpp"
+#include "gpu/device.cpp"
+#include "gpu/engine.cpp"
+#include "gpu/weights.cpp"
 
 #include "density/code.cpp"    // ends with code for other processors
 
@@ -50,6 +54,15 @@ struct QuorumAtoms {
   const int32_t *numbers;
   const double *positions_A, *cotangents;
   double *rows_eV, *forces_eV_A, *virial_eV;
+};
+
+// Structures for a GPU, whose atoms follow each other; see gpu::Systems. Results that are null are
+// not asked for. Rows have the members and then their mean.
+struct QuorumBatch {
+  int n_systems;
+  const int32_t *first_atom, *numbers, *periodic;
+  const double *cells_A, *positions_A;
+  double *rows_eV, *forces_eV_A, *virials_eV, *remainders_eV;
 };
 
 // Positions: the neighbours `second` of atom i and the vectors to them are first_edge[i] up to
@@ -98,34 +111,40 @@ namespace {
 constexpr int CENTERS_AT_ONCE = 4096;
 constexpr size_t SLOTS = 64;    // later structures of a batch share the last one
 
+DensityParameters read_parameters(const QuorumDensity &from)
+{
+  DensityParameters p{from.sizes};
+  p.cutoff_A = from.cutoff_A;
+  if (!p.has_sizes()) throw std::runtime_error("its sizes are unexpected");
+  std::vector<double> *const tensors[18] = {
+      &p.embedding, &p.mixing, &p.scale, &p.shift, &p.weight_1, &p.gate,
+      &p.bias_1, &p.weight_2, &p.bias_2, &p.reference_eV, &p.mean_weight, &p.mean_shift,
+      &p.deviation_weight, &p.deviation_shift, &p.pair_strength, &p.pair_length, &p.pair_inner,
+      &p.pair_outer};
+  for (int k = 0; k < 18; k++)
+    tensors[k]->assign(from.tensors[k], from.tensors[k] + from.lengths[k]);
+  p.remainder_weights.assign(from.remainder_weights,
+                             from.remainder_weights + from.n_remainder_weights);
+  if (from.remainder_head)
+    p.remainder_head.assign(from.remainder_head, from.remainder_head + p.mean_weight.size());
+  for (const double range_A : p.pair_outer)    // one such number would hide the repulsion of all
+    if (std::isnan(range_A))
+      throw std::runtime_error("a range of its repulsion is not a number; fit the model again");
+  for (int s = 0; s < p.n_species; s++) p.species_of_number[from.numbers[s]] = s;
+  return p;
+}
+
 class Kernel {
  public:
   explicit Kernel(const QuorumDensity &from)
   {
-    DensityParameters p{from.sizes};
-    p.cutoff_A = from.cutoff_A;
-    if (!p.has_sizes()) throw std::runtime_error("its sizes are unexpected");
-    std::vector<double> *const tensors[18] = {
-        &p.embedding, &p.mixing, &p.scale, &p.shift, &p.weight_1, &p.gate,
-        &p.bias_1, &p.weight_2, &p.bias_2, &p.reference_eV, &p.mean_weight, &p.mean_shift,
-        &p.deviation_weight, &p.deviation_shift, &p.pair_strength, &p.pair_length, &p.pair_inner,
-        &p.pair_outer};
-    for (int k = 0; k < 18; k++)
-      tensors[k]->assign(from.tensors[k], from.tensors[k] + from.lengths[k]);
-    p.remainder_weights.assign(from.remainder_weights,
-                               from.remainder_weights + from.n_remainder_weights);
-    if (from.remainder_head)
-      p.remainder_head.assign(from.remainder_head, from.remainder_head + p.mean_weight.size());
-    for (const double range_A : p.pair_outer)    // one such number would hide the repulsion of all
-      if (std::isnan(range_A))
-        throw std::runtime_error("a range of its repulsion is not a number; fit the model again");
+    const auto p = read_parameters(from);
     ModelInfo info;
     info.single_precision = from.single_precision != 0;
     info.requests = {{p.cutoff_A, true}};
     info.atomic_numbers.assign(from.numbers, from.numbers + p.n_species);
     for (int s = 0; s < p.n_species; s++) {
       const auto number = size_t(from.numbers[s]);
-      p.species_of_number[from.numbers[s]] = s;
       if (number >= place_of_number_.size()) place_of_number_.resize(number + 1, -1);
       place_of_number_[number] = s;
     }
@@ -308,6 +327,23 @@ class Kernel {
   std::vector<int32_t> before_;
 };
 
+void evaluate_batch(gpu::Committee &committee, const QuorumBatch &of)
+{
+  const int n = of.n_systems, n_atoms = of.first_atom[n];
+  const gpu::Systems systems{{of.first_atom, of.first_atom + n + 1}, n_atoms,
+                             {of.numbers, of.numbers + n_atoms}, {of.cells_A, of.cells_A + 9 * n},
+                             {of.periodic, of.periodic + 3 * n}};
+  const double *forces_eV_A = committee.evaluate(systems, of.positions_A, false);
+  auto &engine = committee.engine();
+  const auto give = [](const std::vector<double> &values, double *to) {
+    std::copy(values.begin(), values.end(), to);
+  };
+  if (of.forces_eV_A) std::copy_n(forces_eV_A, 3 * size_t(n_atoms), of.forces_eV_A);
+  if (of.rows_eV) give(engine.atom_energies_eV(), of.rows_eV);
+  if (of.virials_eV) give(engine.virials_eV(), of.virials_eV);
+  if (of.remainders_eV) give(engine.remainders_eV(), of.remainders_eV);
+}
+
 template <class Real> void teach(QuorumLesson &of)
 {
   const auto reals = [](void *start) { return static_cast<Real *>(start); };
@@ -424,6 +460,29 @@ int quorum_density_lesson(QuorumLesson *of, char *problem, int length)
   return without_exceptions(problem, length, [&] {
     of->single_precision ? teach<float>(*of) : teach<double>(*of);
   });
+}
+
+// `name` gets that of the GPU, in up to 100 bytes.
+void *quorum_density_open_gpu(const QuorumDensity *from, int number, const char *packages,
+                              const char *cache, char *name, char *problem, int length)
+{
+  gpu::Committee *result = nullptr;
+  without_exceptions(problem, length, [&] {
+    result = new gpu::Committee(read_parameters(*from), {number, false, packages, cache});
+    std::snprintf(name, 100, "%s", result->device_name().c_str());
+  });
+  return result;
+}
+
+int quorum_density_batch(void *handle, const QuorumBatch *of, char *problem, int length)
+{
+  return without_exceptions(problem, length,
+                            [&] { evaluate_batch(*static_cast<gpu::Committee *>(handle), *of); });
+}
+
+void quorum_density_close_gpu(void *handle)
+{
+  delete static_cast<gpu::Committee *>(handle);
 }
 
 void quorum_density_close(void *handle)

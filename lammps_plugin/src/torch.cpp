@@ -19,6 +19,8 @@
 #include <torch/cuda.h>
 #include <torch/script.h>
 
+#include <dlfcn.h>
+
 #include <filesystem>
 
 namespace quorum {
@@ -91,27 +93,31 @@ static int count_gpus()
                            "; use device cpu");
 }
 
-static torch::Device choose_device(const Options &options,
-                                   const std::vector<std::string> &supported)
+// Returns the GPU that the options ask for; none for the CPU.
+static std::optional<gpu::Placement> read_placement(const Options &options)
 {
   const auto &name = options.device;
+  if (name == "cpu") return std::nullopt;
   const auto number = name.rfind("cuda:", 0) == 0 ? name.substr(5) : "";
-  const bool cuda = name == "cuda" ||
-      (!number.empty() && number.find_first_not_of("0123456789") == std::string::npos);
-  if (name != "cpu" && !cuda)
+  const bool has_number = !number.empty() && number.find_first_not_of("0123456789") == number.npos;
+  if (name != "cuda" && !has_number)
     throw std::runtime_error("device: got " + name + "; expected cpu, cuda or cuda:N");
-  const std::string kind = cuda ? "cuda" : "cpu";
-  if (std::find(supported.begin(), supported.end(), kind) == supported.end())
-    throw std::runtime_error("device: " + options.file + " does not run on " + kind);
-  if (!cuda) return at::kCPU;
+  Dl_info c10{};    // in PACKAGES/torch/lib
+  dladdr(reinterpret_cast<void *>(&c10::get_default_dtype), &c10);
+  const auto packages = std::filesystem::path(c10.dli_fname).parent_path() / "../..";
+  const int gpu = has_number ? int(std::min(std::strtol(number.c_str(), nullptr, 10), 999L))
+                             : options.local_rank;
+  return gpu::Placement{gpu, !has_number, packages, options.cache};
+}
+
+static torch::Device choose_gpu(const gpu::Placement &placement, const std::string &name)
+{
   const int n_gpus = count_gpus();
-  const auto gpu =
-      number.empty() ? options.local_rank % n_gpus : std::strtol(number.c_str(), nullptr, 10);
-  if (gpu >= n_gpus)
+  if (!placement.wraps && placement.number >= n_gpus)
     throw std::runtime_error("device: got " + name + ", but torch sees " + std::to_string(n_gpus) +
                              (n_gpus == 1 ? " GPU" : " GPUs") +
                              ", counted from 0; use device cuda");
-  return {at::kCUDA, c10::DeviceIndex(gpu)};
+  return {at::kCUDA, c10::DeviceIndex(placement.number % n_gpus)};
 }
 
 static torch::Tensor doubles(const std::vector<double> &values, at::IntArrayRef shape)
@@ -219,15 +225,15 @@ class TorchModel : public Evaluator {
     const auto capabilities =
         module_.run_method("capabilities").toCustomClass<mta::ModelCapabilitiesHolder>();
     const auto metadata = module_.run_method("metadata").toCustomClass<mta::ModelMetadataHolder>();
-    device_ = choose_device(options, capabilities->supported_devices);
+    const auto &supported = capabilities->supported_devices;
+    const std::string kind = options.device == "cpu" ? "cpu" : "cuda";
+    if (std::find(supported.begin(), supported.end(), kind) == supported.end())
+      throw std::runtime_error("device: " + options.file + " does not run on " + kind);
     const auto dtype = options.dtype.empty() ? capabilities->dtype() : options.dtype;
     if (dtype != "float32" && dtype != "float64")
       throw std::runtime_error("dtype: got " + dtype + "; expected float32 or float64");
     dtype_ = dtype == "float32" ? at::kFloat : at::kDouble;
     info_.single_precision = dtype_ == at::kFloat;
-    info_.evaluator = "TorchScript (" + dtype + ", " + device_.str() + ")";
-    if (info_.has_extensions) info_.evaluator += " with native code of " + options.extensions;
-    if (device_.is_cuda()) module_.to(device_);
     if (dtype != capabilities->dtype()) convert(module_, dtype_);
     module_.eval();
 
@@ -263,9 +269,17 @@ class TorchModel : public Evaluator {
     if (info_.has_baseline) names_.push_back("energy/baseline");
     for (const auto &name : names_) outputs_.insert(name, in_eV("atom"));
     info_.has_remainders = ensemble && offered.contains(REMAINDERS);
-    const auto ints = torch::TensorOptions().dtype(at::kInt).device(device_);
-    xyz_ = torch::make_intrusive<mts::LabelsHolder>("xyz", at::arange(3, ints).reshape({3, 1}));
-    distance_ = torch::make_intrusive<mts::LabelsHolder>("distance", at::zeros({1, 1}, ints));
+    use_device(options);
+  }
+
+  // `failure` says why the CUDA kernel does not run instead, if it should.
+  void move_to(const gpu::Placement &placement, const Options &options, const std::string &failure)
+  {
+    device_ = choose_gpu(placement, options.device);
+    module_.to(device_);
+    use_device(options);
+    info_.gpu = device_.str();
+    if (!failure.empty()) info_.warning = failure + "; TorchScript runs, which is much slower";
   }
 
   const ModelInfo &info() const override { return info_; }
@@ -335,14 +349,24 @@ class TorchModel : public Evaluator {
   }
 
   // The C++ kernel that can replace this model. Throws Unlike if there is none.
-  std::unique_ptr<Evaluator> kernel()
+  std::unique_ptr<Evaluator> kernel(const std::optional<gpu::Placement> &on_gpu)
   {
-    if (!device_.is_cpu()) throw Unlike("the kernel runs on device cpu only");
-    return open_density_kernel(module_, *this, names_[0] == "energy_ensemble");
+    if (on_gpu && !info_.single_precision) throw Unlike("on a GPU it needs dtype float32");
+    return open_density_kernel(module_, *this, names_[0] == "energy_ensemble", on_gpu);
   }
 
  private:
   static constexpr const char *REMAINDERS = "quorum::remainders";
+
+  void use_device(const Options &options)
+  {
+    const std::string dtype = info_.single_precision ? "float32" : "float64";
+    info_.evaluator = "TorchScript (" + dtype + ", " + device_.str() + ")";
+    if (info_.has_extensions) info_.evaluator += " with native code of " + options.extensions;
+    const auto ints = torch::TensorOptions().dtype(at::kInt).device(device_);
+    xyz_ = torch::make_intrusive<mts::LabelsHolder>("xyz", at::arange(3, ints).reshape({3, 1}));
+    distance_ = torch::make_intrusive<mts::LabelsHolder>("distance", at::zeros({1, 1}, ints));
+  }
 
   static mta::ModelOutput in_eV(const std::string &sample_kind)
   {
@@ -461,14 +485,21 @@ class TorchModel : public Evaluator {
 
 static Evaluator *open_model(const Options &options)
 {
+  const auto on_gpu = read_placement(options);
   auto model = std::make_unique<TorchModel>(options);
+  std::string failure;
   try {
-    if (options.kernel != "off") return model->kernel().release();
+    if (options.kernel != "off") return model->kernel(on_gpu).release();
   } catch (const Unlike &why) {
     if (options.kernel == "on")
       throw std::runtime_error("kernel on: there is none for " + options.file + " (" + why.what() +
                                "); use kernel auto");
+  } catch (const std::runtime_error &error) {
+    if (!on_gpu) throw;
+    failure = "the CUDA kernel cannot run " + options.file + " (" + error.what() + ")";
+    if (options.kernel == "on") throw std::runtime_error("kernel on: " + failure + "; use kernel auto");
   }
+  if (on_gpu) model->move_to(*on_gpu, options, failure);
   return model.release();
 }
 

@@ -1,18 +1,26 @@
-"""Elapsed time of a step with nbmotaw on a GPU, beside the compiled kernel on the CPU.
+"""Elapsed time of a step on a GPU, beside that of the alternatives.
 
-    python tests/benchmarks/gpu.py [--device cuda:0] [--repeats 10 22 46]
+    python tests/benchmarks/gpu.py [lammps] [ipi] [remd] [--models pet.pt ...] [--ranks 1 16]
 
-i-PI moves 30 beads of 54 atoms, in one batch and one after the other. LAMMPS moves about 2 000,
-20 000 and 200 000 atoms, on one rank and on two ranks that share the GPU.
+lammps: nbmotaw3 moves 2 000 to 1 000 000 atoms on one rank, which prints its members every 1000
+    steps.
+ipi: it moves 30 beads of 54 atoms.
+remd: 16 states of 128 atoms of NbMoTaW, with an attempt every 20 steps, in batches and with a copy
+    of the model for each rank. The default models are nbmotaw3, and a MACE with random weights and
+    the sizes of MACE-MP-0 medium. The bare model has its inputs ready on the GPU.
 """
 
 import argparse
 import contextlib
 import io
+import os
 import re
+import subprocess
 import sys
 import tempfile
 import time
+import warnings
+from importlib.util import find_spec
 from pathlib import Path
 
 # lammps.py beside this file has the name of the package; the tests' tools are one folder up
@@ -20,73 +28,166 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path = [str(HERE.parent), *(entry for entry in sys.path if Path(entry).resolve() != HERE)]
 
+import numpy as np
+import torch
 from ase.build import bulk
 from ipi.scripting import InteractiveSimulation
 
+import remd_tools
 from ipi_tools import direct, simulation, system
 from lammps_tools import run_lammps
 from quorum_md.errors import QuorumError
-from quorum_md.models.potential import check_gpu
+from quorum_md.models.devices import check_gpu
+from quorum_md.models.load import load_quietly
+from random_mace import write_mace
 
-SCRIPT = """units metal
-lattice bcc 3.17
+BOX = """units metal
+lattice bcc 3.24
 region box block 0 {repeats} 0 {repeats} 0 {repeats}
-create_box 1 box
+create_box 4 box
 create_atoms 1 box
-mass 1 183.84
-pair_style quorum nbmotaw {keywords}
-pair_coeff * * W
-velocity all create 300 1
-fix nve all nve
-run 3
-run {steps}
+set type 1 type/ratio 2 0.25 1
+set type 1 type/ratio 3 0.3333 2
+set type 1 type/ratio 4 0.5 3
+mass 1 92.906
+mass 2 95.95
+mass 3 180.95
+mass 4 183.84
+velocity all create 2000 1
 """
+STYLE = "pair_style quorum {}\npair_coeff * * Nb Mo Ta W\nneighbor 1.0 bin\ntimestep 0.002\n"
+RUN = """fix nve all nve
+compute members all pair quorum
+thermo_style custom step pe c_members[*]
+thermo 1000
+run {n_steps}
+"""
+N_STATES, N_STEPS = 16, 20
 
 
-def ipi_step_ms(device: str, batch: int) -> float:
-    """Time of a step of all beads."""
-    field = direct(batch, model="nbmotaw", device=device)
+def time_lammps_ns(keywords: str, repeats: int, n_steps: int) -> float:
+    """Return the time of a step per atom."""
+    script = BOX.format(repeats=repeats) + STYLE.format(f"nbmotaw3 {keywords}")
+    output = run_lammps(script + RUN.format(n_steps=n_steps), Path.cwd(), timeout_s=300).output
+    return 1e9 * float(re.findall(r"Loop time of (\S+)", output)[-1]) / n_steps / (2 * repeats**3)
+
+
+def compare_lammps(device: str) -> None:
+    print(f"LAMMPS, ns per atom and step: one core {time_lammps_ns('', 20, 20):.0f}")
+    for repeats, n_steps in (10, 2000), (20, 2000), (40, 1000), (80, 200):
+        step_ns = time_lammps_ns(f"device {device} kernel on", repeats, n_steps)
+        print(f"  {2 * repeats**3:8d} atoms on the GPU {step_ns:6.1f}", flush=True)
+
+
+def time_ipi_ms(device: str, batch: int) -> float:
+    """Return the time of a step of all beads."""
+    field = direct(batch, model="nbmotaw3", device=device)
     text = simulation(force_field=field, systems=system(beads=30), stride=1000, members=False)
     with contextlib.redirect_stdout(io.StringIO()):
         run = InteractiveSimulation(text)
         run.run(3)
         start = time.perf_counter()
-        run.run(20)
-    return 1e3 * (time.perf_counter() - start) / 20
+        run.run(30)
+    return 1e3 * (time.perf_counter() - start) / 30
 
 
-def lammps_atom_us(keywords: str, repeats: int, ranks: int) -> float:
-    """Time of a step per atom."""
-    n_atoms = 2 * repeats**3
-    steps = max(3, 40_000 // n_atoms)
-    script = SCRIPT.format(repeats=repeats, keywords=keywords, steps=steps)
-    output = run_lammps(script, Path.cwd(), ranks, timeout_s=300).output
-    return 1e6 * float(re.findall(r"Loop time of (\S+)", output)[-1]) / steps / n_atoms
+def compare_ipi(device: str) -> None:
+    (bulk("W", cubic=True) * 3).write("start.xyz")
+    cpu_ms, single_ms, batch_ms = (
+        time_ipi_ms(*x) for x in (("cpu", 30), (device, 1), (device, 30))
+    )
+    print(
+        f"i-PI, 30 beads, ms per step: one core {cpu_ms:.1f}, GPU one by one {single_ms:.1f}, "
+        f"in one batch {batch_ms:.1f}"
+    )
+
+
+def time_ladder_ms(words: str, n_ranks: int, batches: str, seconds: float = 3.0) -> float:
+    """Return the time of a step of all states, exchanges included, by the journal."""
+    tables = {
+        "states": {"temperatures_K": np.geomspace(1000, 2000, N_STATES).tolist()},
+        "lammps": {"elements": ["Nb", "Mo", "Ta", "W"]},
+        "exchange": {"attempts": 10**6, "steps": N_STEPS},
+        "checkpoint": {"every": 10**6},
+    }
+    script = STYLE.format(words) + remd_tools.THERMOSTATS["langevin"]
+    folder = Path(tempfile.mkdtemp(dir="."))
+    remd_tools.write_run(folder, BOX.format(repeats=4), script, **tables)
+    variables = remd_tools.environment() | {"QUORUM_BATCHES": batches}
+    marks: dict[int, float] = {}  # the time at which an attempt was seen
+    with subprocess.Popen(remd_tools.command(n_ranks), cwd=folder, env=variables) as process:
+        while len(marks) < 2 or np.ptp([*marks.values()]) < seconds:
+            assert process.poll() is None
+            time.sleep(0.005)
+            with contextlib.suppress(QuorumError, OSError):
+                if n_attempts := len(remd_tools.rows(folder)):
+                    marks.setdefault(n_attempts, time.perf_counter())
+        process.kill()
+    return 1e3 * np.ptp([*marks.values()]) / np.ptp([*marks]) / N_STEPS
+
+
+def time_bare_ms(model: str, device: str) -> float:
+    """Return the time of forces and stress for all states, without any other work."""
+    potential = load_quietly(model, device)
+    structures = [bulk("W", a=3.24, cubic=True) * 4 for _ in range(N_STATES)]
+    for seed, atoms in enumerate(structures):
+        atoms.rattle(0.1, seed)
+    if model.endswith(".model"):
+        graph = potential._source._make_graph(structures)
+
+        def call() -> None:
+            potential.calculator_.models[0]({**graph}, compute_stress=True)
+    else:
+        batch = potential.batch(structures, True)
+
+        def call() -> None:
+            total = torch.cat([*potential.columns(batch.systems)]).sum()
+            torch.autograd.grad(total, batch._leaf, retain_graph=True)
+
+    times_s = []
+    for _ in range(15):
+        call()
+        torch.get_device_module(device).synchronize()
+        times_s.append(time.perf_counter())
+    return 1e3 * np.median(np.diff(times_s)[5:])
+
+
+def compare_ladders(device: str, models: list[str], ranks: list[int]) -> None:
+    if not models and find_spec("mace"):
+        sizes = {"max_ell": 3, "correlation": 3, "num_bessel": 10, "avg_num_neighbors": 60}
+        sizes["atomic_inter_scale"] = 0.01  # so that the crystal holds for the time of the run
+        mace = write_mace("mace.model", (41, 42, 73, 74), 128, 6.0, torch.float32, **sizes)
+        models = [os.path.abspath(mace)]
+    for model in ["nbmotaw3", *models]:
+        name = f"remd, {Path(model).name}, ms per step of all states:"
+        if model != "nbmotaw3":
+            print(f"{name} bare model {time_bare_ms(model, device):.1f}", flush=True)
+        for n_ranks in ranks:
+            words = f"{model} device {device}"
+            shared_ms, own_ms = (time_ladder_ms(words, n_ranks, x) for x in ("auto", "off"))
+            print(f"{name} {n_ranks} ranks {shared_ms:.2f}, in turn {own_ms:.2f}", flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--device", default="cuda:0")
-    parser.add_argument("--repeats", type=int, nargs="+", default=[10, 22, 46])
+    parser.add_argument("parts", nargs="*", default=["lammps", "ipi", "remd"])
+    parser.add_argument("--device", default="cuda")
+    parser.add_argument("--models", nargs="+", type=os.path.abspath, default=[])
+    parser.add_argument("--ranks", type=int, nargs="+", default=[1])
     args = parser.parse_args()
     try:
         check_gpu(args.device)
     except QuorumError as error:
         print(f"nothing is measured: {error}")
         return
+    warnings.simplefilter("ignore")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        (bulk("W", cubic=True) * 3).write("start.xyz")
-        single_ms, batch_ms = (ipi_step_ms(args.device, batch) for batch in (1, 30))
-        print(
-            f"i-PI, 30 beads: {single_ms:.1f} ms a step one by one, {batch_ms:.1f} ms in one batch "
-            f"({single_ms / batch_ms:.1f} times as fast), {ipi_step_ms('cpu', 1):.1f} ms on the CPU"
-        )
-        print(f"LAMMPS, µs per atom and step\n   atoms   ranks {args.device:>8}      CPU")
-        for repeats in args.repeats:
-            for ranks in (1, 2):
-                styles = f"device {args.device} kernel off", ""
-                gpu_us, cpu_us = (lammps_atom_us(words, repeats, ranks) for words in styles)
-                print(f"{2 * repeats**3:8d} {ranks:7d} {gpu_us:8.2f} {cpu_us:8.2f}", flush=True)
+        if "lammps" in args.parts:
+            compare_lammps(args.device)
+        if "ipi" in args.parts:
+            compare_ipi(args.device)
+        if "remd" in args.parts:
+            compare_ladders(args.device, args.models, args.ranks)
 
 
 if __name__ == "__main__":

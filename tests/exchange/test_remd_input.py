@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from quorum_md.base.checks import duration_s
-from quorum_md.base.mpi import choose_gpu
+from quorum_md.base.gpus import choose_gpu
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import check_scripts, read_remd, script_identity

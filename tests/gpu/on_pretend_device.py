@@ -21,6 +21,7 @@ from quorum_md.models.density.properties import fit_property
 from quorum_md.models.electrons import with_hot_electrons
 from quorum_md.models.metatomic import FileOutput, MetatomicPotential
 from quorum_md.models.potential import find_model
+from random_mace import write_mace
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = "nbmotaw", "nbmotaw2", "nbmotaw3", "hea25", "hea25v2", "water"
@@ -100,24 +101,10 @@ def test_hot_electrons():
 
 @pytest.fixture
 def mace_file():
-    """A small MACE with two layers and random weights."""
+    pytest.importorskip("mace", reason="needs the extra [train]")
     dtype = torch.get_default_dtype()
     with warnings.catch_warnings(action="ignore"):
-        modules = pytest.importorskip("mace.modules", reason="needs the extra [train]")
-        from e3nn import o3
-
-        torch.manual_seed(0)
-        model = modules.ScaleShiftMACE(
-            r_max=4.0, num_bessel=4, num_polynomial_cutoff=5, max_ell=1, num_interactions=2,
-            interaction_cls=modules.interaction_classes["RealAgnosticResidualInteractionBlock"],
-            interaction_cls_first=modules.interaction_classes["RealAgnosticInteractionBlock"],
-            num_elements=2, hidden_irreps=o3.Irreps("4x0e+4x1o"), MLP_irreps=o3.Irreps("4x0e"),
-            atomic_energies=np.array([-1.0, -2.0]), avg_num_neighbors=1, atomic_numbers=[29, 79],
-            correlation=2, gate=torch.nn.functional.silu, atomic_inter_scale=1.0,
-            atomic_inter_shift=0.0,
-        )  # fmt: skip
-        torch.save(model.double(), "mace.model")
-        yield "mace.model"
+        yield write_mace("mace.model")
     torch.set_default_dtype(dtype)
 
 

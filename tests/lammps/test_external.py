@@ -11,8 +11,8 @@ from lammps_structures import structures
 from lammps_tools import NKTV2P, write_data
 from quorum_md.base.files import sha256_of
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.atom_types import check_masses
 from quorum_md.lammps.external import attach
-from quorum_md.lammps.replica import check_masses
 from quorum_md.models import load_potential
 from quorum_md.runs.lammps import load_run
 from quorum_md.units import KCAL_MOL_EV

@@ -16,9 +16,9 @@ from quorum_md.base.mpi import run_on_all
 from quorum_md.base.native import need_compiler
 from quorum_md.cli import main
 from quorum_md.errors import LAUNCHED_FROM, QuorumError
-from quorum_md.lammps.evaluate import choose_gpu
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential
+from quorum_md.models.devices import number_device
 from quorum_md.models.systems import call_model
 
 GPU_SCRIPT = Path(__file__).parents[2] / "inputs" / "slurm" / "gpu.sh"
@@ -173,11 +173,11 @@ def test_a_gpu_that_cannot_be_used(one_gpu, device, says, words, monkeypatch, tm
 
 def test_the_gpu_of_members_in_python(monkeypatch):
     monkeypatch.setattr(torch.cuda, "device_count", lambda: 2)
-    assert choose_gpu("cuda", 5) == "cuda:1" and choose_gpu("cuda:0", 5) == "cuda:0"
-    assert choose_gpu("cpu", 5) == "cpu"
+    assert number_device("cuda", 5) == "cuda:1" and number_device("cuda:0", 5) == "cuda:0"
+    assert number_device("cpu", 5) == "cpu"
     monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
     with pytest.raises(QuorumError, match="got cuda:2, but torch sees 2 GPUs, counted from 0"):
-        load_potential("nbmotaw", choose_gpu("cuda:2", 0))
+        load_potential("nbmotaw", number_device("cuda:2", 0))
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     with pytest.raises(QuorumError, match=f"torch {re.escape(torch.__version__)} sees no GPU"):
         load_potential("nbmotaw", "cuda")

@@ -3,29 +3,24 @@
 from __future__ import annotations
 
 import os
+import secrets
 import socket
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from importlib import metadata
-from pathlib import Path
 from typing import Any
 
-from ..errors import LAUNCHED_FROM, QuorumError, as_sentence, warn
+from ..errors import LAUNCHED_FROM, ModelLostError, QuorumError, as_sentence, warn
+from . import gpus
 from .cores import choose_rank_threads
 from .programs import how_to_install_lammps, list_cores
 
-# environment variables in which launchers give the number of processes, and the number of a process
-# on its machine
+# environment variables in which launchers give the number of processes
 _LAUNCHED = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
-_LOCAL_RANK = (
-    *("MPI_LOCALRANKID", "OMPI_COMM_WORLD_LOCAL_RANK", "MV2_COMM_WORLD_LOCAL_RANK"),
-    *("PMI_LOCAL_RANK", "SLURM_LOCALID"),
-)
 # The ranks that a command has started end with this in place of 1, the code of a failed mpiexec.
 MISSED_GOAL = 64
-_VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"
 
 
 def run_on_all(
@@ -33,7 +28,7 @@ def run_on_all(
     debug: bool,
     work: Callable[[Any], int],
     *,
-    keeps_gpus: bool = False,
+    gpu_use: gpus.GpuUse = gpus.GpuUse(),  # noqa: B008
     has_script: bool = True,
 ) -> int:
     """Call `work(world)` on all ranks, with the MPI communicator of the job.
@@ -43,8 +38,8 @@ def run_on_all(
     Args:
         command: name of the command, for errors.
         debug: print tracebacks.
-        keeps_gpus: every rank sees all GPUs, as the input names one of them by its number.
-        _has_script: LAMMPS may get commands of the user, which may need other packages' plugins.
+        gpu_use: what the input says about GPUs.
+        has_script: LAMMPS may get commands of the user, which may need other packages' plugins.
 
     Returns:
         The exit code of `work`.
@@ -55,10 +50,11 @@ def run_on_all(
     if int(os.environ.get("MPI_LOCALNRANKS", "1")) > (os.cpu_count() or 1):
         # MPICH's collectives in shared memory occupy a core while they wait, which other ranks need
         os.environ.setdefault("MPIR_CVAR_DEVICE_COLLECTIVES", "none")
-    local_ranks = [int(os.environ[name]) for name in _LOCAL_RANK if name in os.environ]
+    local_rank = gpus.read_local_rank()
+    chooses_gpu = not gpu_use.is_numbered
     # before MPI starts: if it supports GPUs, it looks for them then. A lone process keeps them all
-    if local_ranks and (local_ranks[0] or count_started_ranks() > 1) and not keeps_gpus:
-        choose_gpu(local_ranks[0])
+    if chooses_gpu and local_rank is not None and (local_rank or count_started_ranks() > 1):
+        gpus.choose_gpu(local_rank, gpu_use.ranks_per_job)
     try:
         import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
         from mpi4py import MPI  # before LAMMPS, so that it uses the same library
@@ -76,13 +72,16 @@ def run_on_all(
         )
     try:
         machine = world.Split_type(MPI.COMM_TYPE_SHARED)  # ranks of this machine
-        if not (local_ranks or keeps_gpus) and (machine.rank or machine.size > 1):
-            choose_gpu(machine.rank)
+        if chooses_gpu and local_rank is None and (machine.rank or machine.size > 1):
+            gpus.choose_gpu(machine.rank, gpu_use.ranks_per_job)
+        if chooses_gpu and gpu_use.is_asked:
+            _tell_gpus(world)
         if machine.size > 1:
             cores = machine.allgather(list_cores())
             if machine.rank == 0:
                 warn_of_shared_cores(cores)
-        code = work(world)
+        with _name_job(world):
+            code = work(world)
         return MISSED_GOAL if code == 1 and LAUNCHED_FROM in os.environ else code
     except (Exception, KeyboardInterrupt) as error:
         if world.size == 1:
@@ -99,6 +98,39 @@ def run_on_all(
         time.sleep(0.3)  # launchers lose output that is printed just before the end
         world.Abort(2)
         return 2
+
+
+def _tell_gpus(world: Any) -> None:
+    """Print the GPU of each rank, and warn if the ranks of a machine see only some of the job's."""
+    own = socket.gethostname(), gpus.name_gpu()
+    places = world.gather(own) if world.size > 1 else [own]
+    if world.rank or not own[1]:
+        return
+    for line in gpus.describe_placement(places):
+        sys.stderr.write(f"{line}\n")
+    here = [gpu for host, gpu in places if host == own[0]]
+    n_given = os.environ.get("SLURM_GPUS_ON_NODE", "")
+    if n_given.isdecimal() and len({*here}) < min(int(n_given), len(here)):
+        warn(
+            f"{len(here)} ranks use only {len({*here})} of the {n_given} GPUs of {own[0]}; give "
+            "--gpus-per-node and --gpu-bind=none in place of --gpus-per-task"
+        )
+
+
+@contextmanager
+def _name_job(world: Any) -> Iterator[None]:
+    """Give all ranks one new word in `gpus.JOB`, by which they find the models of this job."""
+    if gpus.read_batches() == "off" or not (gpus.has_gpu() or gpus.wants_batches("cpu")):
+        yield
+        return
+    word = secrets.token_hex()
+    os.environ[gpus.JOB] = world.bcast(word) if world.size > 1 else word
+    try:
+        yield
+    except ModelLostError as error:
+        raise as_sentence(error) or error from error
+    finally:
+        os.environ.pop(gpus.JOB, None)
 
 
 @contextmanager
@@ -162,33 +194,6 @@ def warn_of_shared_cores(cores_of_ranks: Sequence[frozenset[int]]) -> None:
                 advice = "start them with `srun --mpi=pmi2`, which gives each rank its own"
             warn(f"{ranks} share {shared}, which makes all of them slower; {advice}")
             return
-
-
-def choose_gpu(rank: int) -> None:
-    """Let this process see one GPU only: its `rank` on the machine modulo the number of GPUs.
-
-    Nothing changes if the launcher has given every rank its own GPU.
-    """
-    for name in _VISIBLE_GPUS:
-        if name in os.environ:
-            devices = [device for device in os.environ[name].split(",") if device.strip()]
-            if len(devices) > 1:
-                os.environ[name] = devices[rank % len(devices)]
-            return
-    if (count := _count_nvidia_gpus()) > 1:
-        os.environ["CUDA_VISIBLE_DEVICES"] = str(rank % count)
-
-
-def has_gpu() -> bool:
-    """Return whether this process may see a GPU."""
-    given = [os.environ[name].strip() for name in _VISIBLE_GPUS if name in os.environ]
-    if given:
-        return any(devices not in ("", "-1") for devices in given)
-    return bool(_count_nvidia_gpus()) or Path("/dev/kfd").exists()
-
-
-def _count_nvidia_gpus() -> int:
-    return len(list(Path("/dev").glob("nvidia[0-9]*")))
 
 
 def same_files(world: Any, files: Mapping[str, str]) -> None:

@@ -42,9 +42,11 @@ _KERNEL_OPTIONS = ("-O2", "-pthread")
 KERNEL_MADE_OF = (
     "density.cpp",
     "density/*",
+    "gpu/*",
     "common/cells.*",
     "common/processors.inl",
     "model/evaluator.h",
+    "model/few_atoms.h",
 )
 # the kernels for pair potentials, as tables and on a lattice
 TABLES_SOURCES = ("tables.cpp", "lattice.cpp", "transmutations.cpp")

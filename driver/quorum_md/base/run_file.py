@@ -10,12 +10,14 @@ import re
 import tomllib
 import typing
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import tomli_w
 
 from ..errors import QuorumError, warn
+from .gpus import GpuUse
 from .reasons import Problem, Reason, problem_in
 from .spellings import (
     Key,
@@ -27,6 +29,7 @@ from .values import check_commas, meant, unit_of
 
 T = TypeVar("T")
 _OF_LEARN = "average", "structure"  # tables that only a learn.toml has beside [dft]
+_MOST_SCRIPT_LETTERS = 100_000  # that are searched for the name of a GPU
 _PLAIN = str.maketrans("“”„‘’\u00a0", '"""\'\' ')
 # parts of a TOML text: a comment, a key with its "=", a text in quotes, or a list without lists
 _PARTS = re.compile(
@@ -141,11 +144,24 @@ def has_teacher(path: str) -> bool:
     return bool(meant("dft", content)) and not any(meant(x, content) for x in _OF_LEARN)
 
 
-def names_one_gpu(path: str) -> bool:
-    """True if the device of a run file has a number, as "cuda:1" has."""
-    content = read(path)[1]
-    table = content.get(meant("potential", content) or "")
-    return isinstance(table, dict) and ":" in str(table.get(meant("device", table) or "", ""))
+def read_gpu_use(path: str) -> GpuUse:
+    """Return what a run file, and the scripts and Python files that it names, say about GPUs."""
+    text, content = read(path)
+    tables = [table for table in content.values() if isinstance(table, dict)]
+    values = [(key, value) for table in tables for key, value in table.items()]
+    files = (os.path.join(os.path.dirname(path), x) for _, x in values if isinstance(x, str))
+    for file in filter(os.path.isfile, files):
+        with suppress(OSError), open(file, encoding="utf-8", errors="replace") as lines:
+            text += "\n" + lines.read(_MOST_SCRIPT_LETTERS).partition("\0")[0]
+    code = re.sub("#.*", "", text)
+    # "cuda:0" in a script is the usual word for any GPU
+    is_numbered = any(meant("device", {key: x}) and ":" in str(x) for key, x in values)
+    sizes = [x for key, x in values if key.startswith("ranks_per") and isinstance(x, int)]
+    return GpuUse(
+        is_asked=bool(re.search(r"\b(cuda|gpu)\b|[\"']-k(okkos)?[\"']", code)),
+        is_numbered=is_numbered or bool(re.search("cuda:0*[1-9]", code)),
+        ranks_per_job=max([1, *sizes]),
+    )
 
 
 def has_only_model(path: str) -> bool:

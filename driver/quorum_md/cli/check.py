@@ -21,6 +21,7 @@ from ..models.checks.accuracy import Accuracy, compare
 from ..models.checks.derivatives import check_model, check_size, check_stress
 from ..models.checks.stability import NOT_SANE, SANE, examine
 from ..models.compiled import CompiledPotential
+from ..models.gpu_kernel import GpuPotential
 from ..models.load import load_quietly
 from ..structures.labels import has_energy, is_free_atom, take_results
 from ..structures.read import read_frames
@@ -179,7 +180,8 @@ def _of_structure(checked: dict[str, Any]) -> dict[str, Any]:
 def _where_it_runs(potential: Potential) -> dict[str, str]:
     """Rows of `quorum check` that say which code evaluates a model file."""
     if isinstance(potential, CompiledPotential):
-        return {"runs in": f"compiled kernel ({potential.dtype})"}
+        gpu = f", {potential.gpu}" if isinstance(potential, GpuPotential) else ""
+        return {"runs in": f"compiled kernel ({potential.dtype}{gpu})"}
     if "torch" not in sys.modules:  # its import takes seconds
         return {}
     from ..models.metatomic import MetatomicPotential

@@ -14,7 +14,7 @@ from ..base.files import STOPPED, OutOfTime
 from ..base.launch import launch_command
 from ..base.mpi import has_launcher, run_on_all
 from ..base.progress_log import listening
-from ..base.run_file import has_only_model, has_teacher, names_one_gpu
+from ..base.run_file import has_only_model, has_teacher, read_gpu_use
 from ..diagram import Diagram
 from ..diagram.output.binary_figure import check_view
 from ..diagram.output.files import write_anchored_tables, write_tables
@@ -158,7 +158,7 @@ def run_phases(args: argparse.Namespace) -> int:
         "phases",
         args.debug,
         task,
-        keeps_gpus=names_one_gpu(path),
+        gpu_use=read_gpu_use(path),
         has_script=not has_only_model(path),
     )
 

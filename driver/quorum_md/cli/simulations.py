@@ -5,6 +5,7 @@ Each imports what it needs, since ``quorum i-pi --pes-path`` must answer at once
 
 import argparse
 import contextlib
+import os
 import signal
 import sys
 import time
@@ -44,8 +45,10 @@ def run_i_pi(args: argparse.Namespace) -> None:
 
 def run_client(args: argparse.Namespace) -> int:
     """Serve until i-PI ends; 0 after EXIT or a closed socket, 128 + number after a signal."""
+    from ..base import gpus
+    from ..base.mpi import count_started_ranks
     from ..ipi.client import Address, Client
-    from ..ipi.model import IpiModel
+    from ..ipi.model import ClientModel, IpiModel
 
     expect(args.wait >= 0, "--wait", args.wait, "seconds from 0")
     address: Address = args.prefix + (args.unix or "")
@@ -59,12 +62,20 @@ def run_client(args: argparse.Namespace) -> int:
         print(f"quorum client: {line}", file=sys.stderr, flush=True)
 
     options = {f.name: getattr(args, f.name, None) for f in fields(IpiModel)}
-    model = IpiModel(**{name: x for name, x in options.items() if x is not None})
+    if count_started_ranks() > 1 and ":" not in args.device:
+        gpus.choose_gpu(gpus.read_local_rank() or 0)
+    os.environ[gpus.JOB] = f"clients of {address}"
+    try:
+        model = ClientModel(**{name: x for name, x in options.items() if x is not None})
+    finally:
+        del os.environ[gpus.JOB]
     if model.driven_by != "mean":  # a client does not know at which steps the members are due
         model.potential = model.potential.driver
         log(f"for the other members, run `quorum score --driven-by {model.driven_by}` afterwards")
     named = with_digests({model.potential.digest: args.model})
     log(f"{named}: {model.potential.n_members} members, {model.n_atoms} atoms")
+    if args.device.startswith("cuda"):
+        log(f"uses GPU {gpus.name_gpu(args.device)}")
     model.warm_up()  # the <timeout> of i-PI counts from the first structure
     client = Client(model.serve, log)
     for signum in (signal.SIGTERM, signal.SIGINT):
@@ -88,7 +99,7 @@ def run_remd(args: argparse.Namespace) -> int:
     """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
     from ..base.mpi import run_on_all
-    from ..base.run_file import names_one_gpu
+    from ..base.run_file import read_gpu_use
     from ..exchange.check import try_states
     from ..exchange.input import check_scripts, read_remd
     from ..exchange.records import by_replica
@@ -122,7 +133,7 @@ def run_remd(args: argparse.Namespace) -> int:
         print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
         print(loaded)
     else:
-        return run_on_all("remd", args.debug, work, keeps_gpus=names_one_gpu(path))
+        return run_on_all("remd", args.debug, work, gpu_use=read_gpu_use(path))
     return 0
 
 
@@ -158,7 +169,7 @@ def run_pin(args: argparse.Namespace) -> int:
     """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
     from ..base.mpi import run_on_all
-    from ..base.run_file import names_one_gpu
+    from ..base.run_file import read_gpu_use
     from ..pinning import analyse, run
     from ..pinning.input import read_pin
     from ..pinning.prepare import cost, describe, list_jobs, make_ready
@@ -203,4 +214,4 @@ def run_pin(args: argparse.Namespace) -> int:
     if args.list or args.check:
         return look()
     task = look if args.plan else work
-    return run_on_all("pin", args.debug, task, keeps_gpus=names_one_gpu(path))
+    return run_on_all("pin", args.debug, task, gpu_use=read_gpu_use(path))

@@ -1,13 +1,17 @@
 """States of a replica exchange as LAMMPS instances on MPI ranks.
 
 Ranks form groups of `ranks_per_replica`. Each group has one state or several, whose LAMMPS
-instances share its communicator and take turns.
+instances share its communicator and take turns. Those of one rank that wait for a GPU run in
+threads instead, so that it gets them all at once.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+import os
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +20,7 @@ import numpy.typing as npt
 
 from ..base.arrays import Array
 from ..base.crashes import crash_as_error
+from ..base.gpus import JOB
 from ..base.spellings import name_of
 from ..errors import QuorumError
 from ..lammps.loaded_system import ScriptWatch
@@ -96,6 +101,7 @@ RESTART = "state-{:03d}.restart"  # LAMMPS's file of a state in a checkpoint
 _CHAIN = (1 << 60) - 1  # number in place of an attempt, for seeds that stay the same
 # largest difference due to rounding between the energies of a configuration in two instances
 _SAME_KT, _SAME_RELATIVE = 0.01, 1e-6
+_MOST_THREADS = 256  # MPI has only a few thousand communicators
 _OFF_FACES = 1e-8  # of each cell vector; far more than a barostat adds up by rounding
 
 
@@ -138,6 +144,14 @@ def _shift_held_atoms(replica: Replica) -> None:
         replica.place(configuration, 1.0, forces=False)
 
 
+def _allows_threads(layout: Layout) -> bool:
+    """Return whether the states of a rank may get a thread and a communicator each."""
+    from mpi4py import MPI
+
+    is_several = layout.group.size == 1 and 1 < len(layout.own) <= _MOST_THREADS
+    return is_several and JOB in os.environ and MPI.Query_thread() == MPI.THREAD_MULTIPLE
+
+
 class LammpsStates:
     """LAMMPS instances of the states of a run.toml.
 
@@ -158,10 +172,12 @@ class LammpsStates:
         self._is_probed = False
         self.file_notes: list[str] = []  # on the files of the potential, once it is probed
         self._dynamic = any(words[:1] == ["group"] and "dynamic" in words for words in commands)
+        self._has_threads = _allows_threads(self.layout)
+        self._pool: ThreadPoolExecutor | None = None  # if the states of this rank run side by side
         for s in self.layout.own:
             kelvin = self.states.temperatures_K[s]
             self.replicas[s] = Replica(
-                self.layout.group,
+                self.layout.group.Dup() if self._has_threads else self.layout.group,
                 f"state {s} ({kelvin:g} K)",
                 arguments=lammps.arguments,
                 log=file.folder / LOG.format(s),
@@ -257,6 +273,12 @@ class LammpsStates:
             replica.build(restart, lammps.script, seed, read_forces(restart) if attempt else None)
             if not attempt:
                 _shift_held_atoms(replica)
+        if (
+            self._has_threads
+            and not self._pool
+            and all(x.may_overlap for x in self.replicas.values())
+        ):
+            self._pool = ThreadPoolExecutor(len(self.replicas))
         if probes:
             probes.warn_of_failure()
             self.file_notes = probes.describe_files()
@@ -284,14 +306,27 @@ class LammpsStates:
                 write_forces(restart, forces)
 
     def close(self) -> None:
+        if self._pool:
+            self._pool.shutdown()
         for replica in self.replicas.values():
             replica.close()
 
+    def _for_each(self, states: Iterable[int], work: Callable[[int], None]) -> None:
+        """Do work for states of this rank: side by side if they wait for a GPU, else in turn."""
+        if self._pool is None:
+            for s in states:
+                with crash_as_error(describe_crash(self.replicas[s].label)):
+                    work(s)
+            return
+        with crash_as_error(describe_crash(f"a state of rank {self.world.rank}")):
+            tasks = [self._pool.submit(work, s) for s in states]
+            wait(tasks)
+        for task in tasks:
+            task.result()
+
     def advance(self, steps: int) -> list[Sample]:
         """Run some steps of dynamics in all states, and return a sample of each."""
-        for replica in self.replicas.values():
-            with crash_as_error(describe_crash(replica.label)):
-                replica.advance(steps)
+        self._for_each(self.replicas, lambda s: self.replicas[s].advance(steps))
         return self._everywhere(Replica.sample)
 
     def cross_energies(
@@ -317,10 +352,14 @@ class LammpsStates:
         for shift in range(1, n):
             sources = (targets - shift) % n
             sources = np.where(needed[sources, targets], sources, targets)
-            for s, visitor in self.layout.move(sources, displaced).items():
-                self.replicas[s].place(visitor, 1.0, forces=False)
+            visitors = self.layout.move(sources, displaced)
+            self._for_each(visitors, partial(self._show_visitor, visitors))
+            for s in visitors:
                 energies[sources[s], s] = self.replicas[s].energy_eV(forbidden=True)
         return np.fmax.reduce(self.world.allgather(energies)), displaced
+
+    def _show_visitor(self, visitors: Mapping[int, Configuration], s: int) -> None:
+        self.replicas[s].place(visitors[s], 1.0, forces=False)
 
     def exchange(
         self,
@@ -340,7 +379,8 @@ class LammpsStates:
         changed = [s for s in self.layout.own if sources[s] != s]
         own = displaced or {s: self.replicas[s].configuration() for s in changed}
         arrived = self.layout.move(sources, own)
-        for s in displaced or changed:
+
+        def take_over(s: int) -> None:
             source, replica = int(sources[s]), self.replicas[s]
             from_K, kelvin = (self.states.temperatures_K[k] for k in (source, s))
             # the forces of a configuration stay valid if the states share one potential
@@ -358,6 +398,8 @@ class LammpsStates:
                     "energy yes` must add neither the work of a thermostat nor an energy that "
                     "jumps when an atom is wrapped into the box",
                 )
+
+        self._for_each(displaced or changed, take_over)
 
     def _everywhere(self, ask: Callable[[Replica], Any]) -> list[Any]:
         """Answers of the instances of all states, in the order of the states, on all ranks."""

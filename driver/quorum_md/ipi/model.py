@@ -27,6 +27,7 @@ from ..models.load import warn_if_single
 from ..models.loaded import load_once
 from ..models.one_member import choose_driver
 from ..models.potential import check_cell
+from ..models.serving.client import load_shared
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
 from ..runs.ipi.clients import MODEL_KEY, name_model
@@ -288,13 +289,6 @@ def committee_extras(prediction: Prediction) -> str:
     return json.dumps(extras)
 
 
-def _load(model: str, device: str, dtype: str | None, extensions: str | None) -> Any:
-    """Load a potential once for all force fields."""
-    potential = load_once(model, device, dtype, extensions)
-    _warn_once_if_single(potential)
-    return potential
-
-
 @dataclass(eq=False)
 class IpiModel(IpiStructures):
     """Committee potential for i-PI, made from the ``<parameters>`` of its driver.
@@ -315,13 +309,16 @@ class IpiModel(IpiStructures):
     driven_by: int | Literal["mean"] = "mean"  # or the member that gives the forces, from 0
     collided = False  # whether a warning about atoms that are too close was given
     are_members_due = True  # False at steps whose extras nobody reads
+    is_shared = False  # whether other processes on its GPU may use the same copy of the model
     is_watched = False  # whether i-PI's own process looks at the run, so that `serve` need not
 
     def __post_init__(self) -> None:
         super().__init__(self.template, self.pbc)
         if self.driven_by != "mean" and (self.member_forces or self.member_virials):
             raise QuorumError("driven_by: gives no member_forces or member_virials; leave one out")
-        committee = _load(self.model, self.device, self.dtype, self.extensions)
+        load = load_shared if self.is_shared and self.driven_by == "mean" else load_once
+        committee: Any = load(self.model, self.device, self.dtype, self.extensions)
+        _warn_once_if_single(committee)
         self.potential: Any = choose_driver(committee, self.driven_by)
         self.potential.check_elements(self.atoms, self.template)
         if not self.potential.has_virial:
@@ -419,6 +416,12 @@ class IpiModel(IpiStructures):
         for _ in range(2):  # torch optimises a model at its second call
             with suppress(QuorumError):  # the template need not be a good structure
                 self.evaluate([atoms])
+
+
+class ClientModel(IpiModel):
+    """The potential of a socket client."""
+
+    is_shared = True
 
 
 Models = dict[str, IpiModel]  # models of i-PI's force fields, by the names of these

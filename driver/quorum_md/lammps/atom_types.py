@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import takewhile
 
+import numpy as np
 from ase.data import atomic_masses, chemical_symbols
 
-from ..base.elements import atomic_number, look_up_mass_Da
+from ..base.elements import atomic_number, look_up_mass_Da, mass_Da
+from ..errors import QuorumError
 from .members import Commands
 
 _NAME = re.compile(r"([A-Za-z]{1,2})\d*(\(\w\))?|NULL")  # such as Cu, O2 and Si(B)
@@ -94,3 +97,35 @@ def has_other_elements(names: Sequence[str], elements: Sequence[str]) -> bool:
     """Return whether a type is of another element, other than as a twin of a correct type."""
     pairs = [(element_of(a), element_of(b)) for a, b in zip(names, elements, strict=True)]
     return any((found, found) not in pairs for found, _ in pairs)
+
+
+def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -> None:
+    """Raise `QuorumError` if two or more atom types have each other's masses (g/mol).
+
+    Masses that fit no element, or the same element for several types, are taken as deliberate
+    (isotopes, equal masses for all). `where` is the file and key, for errors.
+    """
+    names = list(dict.fromkeys(elements))
+    standard = {}
+    for name in names:
+        with suppress(QuorumError):
+            standard[name] = mass_Da(name)
+    known, weights = [*standard], np.array([*standard.values()])
+    nearest = list(elements)
+    links = np.eye(len(names))  # graph from each element to the element whose mass it has
+    for t, mass in enumerate(masses):
+        distances = np.abs(weights - mass)
+        if elements[t] in known and distances.min() < 0.6:
+            nearest[t] = known[int(distances.argmin())]
+            links[names.index(elements[t]), names.index(nearest[t])] = 1
+    # only a cycle in this graph is a mix-up of the order
+    links = np.linalg.matrix_power(links, len(names))
+    meant = [
+        by_mass if links[names.index(by_mass), names.index(named)] else named
+        for named, by_mass in zip(elements, nearest, strict=True)
+    ]
+    if meant != list(elements):
+        raise QuorumError(
+            f"{where}: the atom types are called {' '.join(elements)}, but have the masses of "
+            f"{' '.join(meant)}; correct the order of the elements, or the masses"
+        )

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from importlib.util import find_spec
 
-from ..base.mpi import has_gpu
+from ..base.gpus import has_gpu
 
 _HARMLESS = (
     "I0000 00:",  # information, as opposed to warnings and errors

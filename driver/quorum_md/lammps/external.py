@@ -25,7 +25,7 @@ from ..models import load_potential
 from ..models.potential import Potential
 from ..runs.members import ALL_WEIGHTS, STATEMENT
 from ..units import LAMMPS_UNITS
-from .replica import check_masses
+from .atom_types import check_masses
 
 # LAMMPS's order of virials: xx yy zz xy xz yz
 _ROWS, _COLUMNS = [0, 1, 2, 0, 0, 1], [0, 1, 2, 1, 2, 2]

@@ -353,7 +353,7 @@ def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
         [*library(PAIR_PART, "pair.o", "order.o"), "-ldl"],
         [
             *library(TORCH_PART, "torch.o", "density.o"),
-            "-pthread",
+            *("-pthread", "-ldl"),
             *(f"-L{path}/lib" for path in tools.torch_folders),
             # metatomic's own run path names a folder that does not exist. Old dtags (RPATH) make
             # our run path apply to indirect dependencies too.

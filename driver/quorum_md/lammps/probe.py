@@ -23,12 +23,13 @@ from ..base.lammps_words import unquoted
 from ..base.reasons import Kind, Reason
 from ..errors import QuorumError, warn
 from ..models.checks.derivatives import describe_wrong_stress
+from ..models.serving.messages import FILES_STATEMENT
 from ..units import EV_A3_GPA
 from . import atom_types, scripts
 from . import members as lammps_members
-from .evaluate import FILES_STATEMENT
+from .kokkos import check_writes
 from .members import Commands, Groups, Members, Part, Term, has_tail, list_parts
-from .replica import Configuration, F, Replica, X, check_masses
+from .replica import Configuration, F, Replica, X
 from .scorer import Scorer
 
 # --------------------------------------------------------------------------------------------------
@@ -216,6 +217,8 @@ def take_probe(
     factors = {} if replica.scorer else replica.evaluate_factors()
     replica.find_members()
     parts = [*factors] if len(factors) > 1 else []
+    if replica.uses_kokkos:
+        check_writes(replica)
     energies_eV = _measure_energies_eV(replica, parts)
     forces_eV_A = _read_forces_eV_A(replica)
     faults += refuse_unless_begun(_check_stress(replica), is_begun)
@@ -305,7 +308,7 @@ def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[s
     if len(masses_Da) != len(elements):
         return []
     names = atom_types.name_loaded_types(commands)[-len(elements) :]
-    check_masses("elements", elements, masses_Da)
+    atom_types.check_masses("elements", elements, masses_Da)
     source = "names"
     if len(names) < len(elements):
         # masses that a user has stated may be those of isotopes, beads or reduced units

@@ -13,8 +13,7 @@ import hashlib
 import math
 import re
 import tempfile
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -24,9 +23,8 @@ import numpy as np
 import numpy.typing as npt
 
 from ..base.arrays import Array
-from ..base.elements import mass_Da
 from ..base.reasons import Problem
-from ..errors import QuorumError
+from ..errors import ModelLostError, QuorumError
 from ..units import LAMMPS_UNITS
 from .members import Commands, Members, Part, list_parts
 from .plugin import PLUGIN, announce, is_only_rank, renew, usable_folder
@@ -71,40 +69,10 @@ class SystemFacts:
     mean_drives: bool = True
 
 
-def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -> None:
-    """Raise `QuorumError` if two or more atom types have each other's masses (g/mol).
-
-    Masses that fit no element, or the same element for several types, are taken as deliberate
-    (isotopes, equal masses for all). `where` is the file and key, for errors.
-    """
-    names = list(dict.fromkeys(elements))
-    standard = {}
-    for name in names:
-        with suppress(QuorumError):
-            standard[name] = mass_Da(name)
-    known, weights = [*standard], np.array([*standard.values()])
-    nearest = list(elements)
-    links = np.eye(len(names))  # graph from each element to the element whose mass it has
-    for t, mass in enumerate(masses):
-        distances = np.abs(weights - mass)
-        if elements[t] in known and distances.min() < 0.6:
-            nearest[t] = known[int(distances.argmin())]
-            links[names.index(elements[t]), names.index(nearest[t])] = 1
-    # only a cycle in this graph is a mix-up of the order
-    links = np.linalg.matrix_power(links, len(names))
-    meant = [
-        by_mass if links[names.index(by_mass), names.index(named)] else named
-        for named, by_mass in zip(elements, nearest, strict=True)
-    ]
-    if meant != list(elements):
-        raise QuorumError(
-            f"{where}: the atom types are called {' '.join(elements)}, but have the masses of "
-            f"{' '.join(meant)}; correct the order of the elements, or the masses"
-        )
-
-
 # optional properties of atoms that move with a configuration: name → (LAMMPS's flag, width)
 _OPTIONAL = {"q": ("q_flag", 1), "rmass": ("rmass_flag", 1), "mu": ("mu_flag", 4)}
+# failures of a GPU or of its server, which say nothing about the structure
+_LOST_MODEL = re.compile(r"the process that serves the GPU has ended|\bcu[A-Z]\w+: [^(\n]*\w")
 _MEMBERS = "quorum_members"
 _FACTOR = "quorum_factor"
 
@@ -475,7 +443,26 @@ class Replica:
         """
         previous = forces[np.searchsorted(self.ids, self.local("id"))]
         current = self.local("f")
-        current[:] = previous if weight == 1.0 else weight * previous + (1.0 - weight) * current
+        self.set_noise(previous if weight == 1.0 else weight * previous + (1.0 - weight) * current)
+
+    def set_noise(self, forces: Array) -> None:
+        """Replace the forces (n_local, 3) of a set-up by some that differ in a thermostat's part.
+
+        KOKKOS would not see them. Its velocities get a share c of the difference as a kick, and a
+        set-up follows with new noise. Of the three draws, the two half steps then have 1 + c, −c
+        and 1. That is the variance of twice one draw if c = (√5 − 1)/2.
+        """
+        if not self.uses_kokkos:
+            self.local("f")[:] = forces
+            return
+        if type_masses := self.read_masses_Da():
+            masses = np.array(type_masses)[self.local("type").ravel().astype(int) - 1]
+        else:
+            masses = self.local("rmass").ravel()
+        half_step = self.lmp.extract_global("dt") * self.lmp.extract_global("ftm2v") / 2
+        impulses = (math.sqrt(5.0) - 1) / 2 * half_step * (forces - self.local("f"))
+        self.local("v")[:] += impulses / masses[:, None]
+        self.execute("run 0 post no")
 
     def local(self, name: str) -> npt.NDArray[Any]:
         """A per-atom array of this rank's atoms, as a view of LAMMPS's memory."""
@@ -551,6 +538,8 @@ class Replica:
             self.failed = True
             lines = [line for line in str(error).splitlines() if line.strip()]
             place = f"{where}: " if where else ""
+            if lost := _LOST_MODEL.search(str(error)):
+                raise ModelLostError(f"{self.label}: {lost[0]}") from error
             if style := re.search(r"Unrecognized (\w+ style 'quorum(/swap|/bias)?')", str(error)):
                 cure = "run `quorum lammps build`"
                 raise QuorumError(f"{place}LAMMPS has no {style[1]}; {cure}") from error
@@ -573,9 +562,6 @@ class Replica:
         for name in ("omega", "angmom", "radius", "ellipsoid"):
             if lmp.extract_setting(f"{name}_flag") == 1:
                 raise QuorumError(f"{script}: atom_style: got atoms with {name}, expected points")
-        if self.uses_kokkos and not self._shares_memory_with_kokkos():
-            fact = "KOKKOS keeps its own copy of the atoms on a GPU, or in reduced precision"
-            raise QuorumError(f"{fact}; leave out `-k on`, or take a build for CPUs in double")
         if not all(lmp.extract_box()[5]):
             raise QuorumError(f"{script}: boundary: expected p p p, and a vacuum where needed")
         self.optional = {k: n for k, (flag, n) in _OPTIONAL.items() if lmp.extract_setting(flag)}
@@ -586,13 +572,13 @@ class Replica:
         return self.pressure_GPa is not None
 
     @property
+    def may_overlap(self) -> bool:
+        """True if its potential waits for a GPU, and may run beside others of this process."""
+        return not self.uses_kokkos and bool(self.lmp.extract_pair("quorum_may_overlap"))
+
+    @property
     def uses_kokkos(self) -> bool:
         return bool(self.lmp.extract_setting("kokkos_active") == 1)
-
-    def _shares_memory_with_kokkos(self) -> bool:
-        """Return whether KOKKOS computes with the same arrays that `local` shows."""
-        is_double = self.lmp.accelerator_config["KOKKOS"]["precision"] == ["double"]
-        return bool(is_double and self.lmp.extract_setting("kokkos_ngpus") == 0)
 
     def find_members(self) -> None:
         self._vector = self.members.removeprefix("c_")

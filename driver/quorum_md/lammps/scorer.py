@@ -12,9 +12,8 @@ from ase import Atoms
 
 from ..base.arrays import Array
 from ..errors import QuorumError
-from ..models.loaded import load_once
 from ..models.potential import Potential
-from .evaluate import choose_gpu
+from ..models.serving.client import ServedModel, load_shared
 from .external import own_blas
 from .replica import TYPE, Replica, X
 
@@ -29,11 +28,9 @@ class Scorer:
     device: str
 
     @cached_property
-    def potential(self) -> Potential:
-        from mpi4py import MPI
-
+    def potential(self) -> Potential | ServedModel:
         with chdir(self.root), own_blas():
-            return load_once(self.model, choose_gpu(self.device, MPI.COMM_WORLD.rank))
+            return load_shared(self.model, self.device)
 
     def __call__(self, replica: Replica) -> Array:
         """Return the energies (K,) in eV of the current frame, on all ranks of the instance."""

@@ -44,12 +44,17 @@ def charges_of(module: Any) -> list[float] | None:
     return None if inner is None else charges_of(inner)
 
 
-def may_have_charges(path: Path) -> bool:
-    """True if a file holds the code for charges. This needs neither torch nor extensions."""
+def has_built_in_code(path: Path, module: str = "") -> bool:
+    """Return whether a file holds code of the built-in potential. This needs no torch."""
     if not zipfile.is_zipfile(path):
         return False
     with zipfile.ZipFile(path) as archive:
-        return any("quorum_md/models/density/_charged" in name for name in archive.namelist())
+        return any(f"quorum_md/models/density{module}" in name for name in archive.namelist())
+
+
+def may_have_charges(path: Path) -> bool:
+    """True if a file holds the code for charges."""
+    return has_built_in_code(path, "/_charged")
 
 
 def built_in_cutoff_A(module: Any) -> float:

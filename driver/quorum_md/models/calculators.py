@@ -28,10 +28,12 @@ from ..errors import QuorumError, QuorumWarning, few
 from . import member_files
 from .alarm import alarm_of
 from .data_range import common as common_range
+from .devices import check_gpu
 from .frozen import Frozen, JoinedFrozen, near_rows
 from .known_files import remember, say_first_use
+from .mace_batches import MaceBatches, can_batch
 from .member_files import CalculatorResults, results_of
-from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
+from .potential import Evaluation, Potential, WeightedBaseline
 from .processor_time import add_delegated
 
 _LARGE_REFERENCE_EV = 50.0  # beyond any cohesive energy, so that it has core electrons
@@ -50,6 +52,7 @@ class AsePotential(Potential):
 
     def __init__(self, calculator: Any):
         self.calculator_ = calculator
+        self._source = MaceBatches(calculator) if can_batch(calculator) else calculator
         self.name, offered, self.n_members = member_files.facts_of(calculator)
         self.has_virial = "stress" in offered
         self._suffix = "_comm" if self.n_members > 1 else ""
@@ -90,15 +93,16 @@ class AsePotential(Potential):
             names += ["forces", "stress"] if self.has_virial else ["forces"]
         done = 0
         try:
-            for results in results_of(self.calculator_, structures, names):
+            for results in results_of(self._source, structures, names):
                 yield results
                 done += 1
         except QuorumError as error:  # from another Python
             raise QuorumError(f"{self.name}: {error}") from error
         except Exception as error:
-            self._refuse_unknown_elements(structures[done])
+            for atoms in structures[done:]:
+                self._refuse_unknown_elements(atoms)
             structure = f"a structure of {structures[done].get_chemical_formula()}"
-            if hasattr(self.calculator_, "calculate_many") and len(structures) > 1:
+            if hasattr(self._source, "calculate_many") and len(structures) > 1:
                 structure = f"one of {len(structures)} structures"
             reason = f"{type(error).__name__}: {error}"
             raise QuorumError(f"{self.name} failed on {structure}: {reason}") from error
@@ -186,6 +190,7 @@ def separate_references(calculator: Any) -> Any:
     references_eV = np.zeros(len(chemical_symbols))
     references_eV[calculator.z_table.zs] = of_heads_eV[head]
     in_model.zero_()
+    calculator.references_eV = references_eV
     calculate = calculator.calculate
 
     def calculate_with_references(*args: Any, **keywords: Any) -> None:

@@ -5,8 +5,8 @@ first use on a machine compiles it, which takes some seconds, and keeps the resu
 
 When a file is opened for the first time, the kernel is compared with TorchScript on a few atoms;
 they must agree to rounding. The weights are then kept beside the kernel, so that later starts need
-not import torch, which takes seconds. Without a compiler, on a GPU, and for other potentials, the
-file runs in TorchScript. Models that come with the package also run if torch is not installed.
+not import torch, which takes seconds. Without a compiler, and for other potentials, the file runs
+in TorchScript. Models that come with the package also run if torch is not installed.
 """
 
 from __future__ import annotations
@@ -139,6 +139,25 @@ def call(function: str, *arguments: Any) -> Any:
     return result
 
 
+def describe_network(parameters: Mapping[str, Any]) -> Struct:
+    """Return the parameters of `DensityKernel` as the C++ code reads them."""
+    tensors = [np.ascontiguousarray(parameters[name], dtype=float) for name in _TENSORS]
+    sizes = sizes_of(parameters)
+    struct = _Density(
+        tuple(sizes[letter] for letter in _SIZES),
+        str(parameters["dtype"]) == "float32",
+        float(parameters["cutoff_A"]),
+        parameters["numbers"],
+        tuple(tensor.ctypes.data for tensor in tensors),
+        tuple(tensor.size for tensor in tensors),
+        remainder_weights := parameters.get("remainder_weights", np.empty(0)),
+        remainder_weights.size,
+        remainder_head(parameters),
+    )
+    struct.arrays += tensors
+    return struct
+
+
 class DensityKernel:
     """Kernel of the built-in potential, which several threads may use.
 
@@ -149,20 +168,8 @@ class DensityKernel:
 
     def __init__(self, parameters: Mapping[str, Any]):
         self._lock = threading.Lock()  # the kernel has only one set of buffers
-        tensors = [np.ascontiguousarray(parameters[name], dtype=float) for name in _TENSORS]
-        sizes = sizes_of(parameters)
-        struct = _Density(
-            tuple(sizes[letter] for letter in _SIZES),
-            str(parameters["dtype"]) == "float32",
-            float(parameters["cutoff_A"]),
-            parameters["numbers"],
-            tuple(tensor.ctypes.data for tensor in tensors),
-            tuple(tensor.size for tensor in tensors),
-            remainder_weights := parameters.get("remainder_weights", np.empty(0)),
-            remainder_weights.size,
-            remainder_head(parameters),
-        )
-        self.n_members = sizes["k"]
+        struct = describe_network(parameters)
+        self.n_members = sizes_of(parameters)["k"]
         self.handle = ctypes.c_void_p(self.call("open", ctypes.byref(struct)))
         weakref.finalize(self, kernel_code().quorum_density_close, self.handle)
 
@@ -225,7 +232,7 @@ class CompiledPotential(Potential):
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
         self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
         self.data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
-        self.has_remainders, self._parameters = "remainder_weights" in parameters, parameters
+        self.has_remainders, self.parameters = "remainder_weights" in parameters, parameters
         self._displaced_kernels: dict[bytes, DensityKernel] = {}
         if "charges_e" in parameters:
             self.charges_e, self._ewald = parameters["charges_e"], Ewald(self.cutoff_A)
@@ -238,7 +245,7 @@ class CompiledPotential(Potential):
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """See `Potential.forward`. Gradients of the mean are computed with the energies."""
         batch = Batch(self.kernel, structures)
-        of_mean = batch.evaluate(range(len(structures)), self._mean if gradients else None)
+        of_mean = self._evaluate_mean(batch, gradients)
 
         def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
             is_known = (cotangents == self._mean).all(axis=1) & gradients
@@ -256,6 +263,12 @@ class CompiledPotential(Potential):
         parts = [self._ewald(*both, gradients, slot) for slot, both in enumerate(charged)]
         return evaluation.with_shared(parts)
 
+    def _evaluate_mean(self, batch: Batch, gradients: bool) -> list[Results]:
+        return batch.evaluate(range(len(batch.boxes)), self._mean if gradients else None)
+
+    def _compute_remainders_eV(self, structures: Sequence[Atoms]) -> Array:
+        return Batch(self.kernel, structures).remainders_eV()
+
     def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         if not self.has_remainders:
             return super().remainders(structures, gradients)
@@ -270,13 +283,13 @@ class CompiledPotential(Potential):
             forces, virials = ([(a[n] - b[n]) / _STEP for a, b in pairs] for n in (1, 2))
             return forces, virials
 
-        return Evaluation(Batch(self.kernel, structures).remainders_eV(), None, gradient)
+        return Evaluation(self._compute_remainders_eV(structures), None, gradient)
 
     def _displaced(self, factors: Array) -> DensityKernel:
         """The mean, with its weights moved by `_STEP` along a combination (K,) of remainders."""
         if (key := factors.tobytes()) not in self._displaced_kernels:
-            changes = (factors - factors.mean()) @ self._parameters["remainder_weights"]
-            parameters = with_changed_weights(self._parameters, _STEP * changes)
+            changes = (factors - factors.mean()) @ self.parameters["remainder_weights"]
+            parameters = with_changed_weights(self.parameters, _STEP * changes)
             self._displaced_kernels[key] = DensityKernel(parameters)
         return self._displaced_kernels[key]
 
@@ -415,6 +428,7 @@ def kernel_code() -> ctypes.CDLL:
     """Library with the compiled kernel; QuorumError or OSError if it cannot be compiled."""
     library = open_kernel_library()
     library.quorum_density_open.restype = ctypes.c_void_p
+    library.quorum_density_open_gpu.restype = ctypes.c_void_p
     return library
 
 

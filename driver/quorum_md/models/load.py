@@ -24,6 +24,8 @@ from .calculators import (
     separate_references,
 )
 from .compiled import open_file
+from .devices import keep_full_precision
+from .gpu_kernel import open_on_gpu
 from .member_files import as_calculator, results_of, split_ensemble
 from .one_member import Member, OneMember
 from .potential import Potential, find_model
@@ -141,7 +143,8 @@ def _load_file(
         parts = [potential.digest, *sorted({sha256_of(file) for file in files})]
         potential.digest = hashlib.sha256(path.read_bytes() + "".join(parts).encode()).hexdigest()
     else:
-        potential = open_file(path, device, dtype, extensions)
+        potential = (open_file if device == "cpu" else open_on_gpu)(path, device, dtype, extensions)
+    keep_full_precision(path.name)
     if path.suffix in (".model", ".py"):
         potential.name = str(path)
     potential.files = (*dict.fromkeys([str(path.absolute()), *potential.files]),)

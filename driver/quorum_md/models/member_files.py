@@ -149,7 +149,7 @@ class ManyAtOnce(Calculator):
 class TorchSimCalculator(ManyAtOnce):
     """Calculator from a model with the interface of torch-sim (``ModelInterface``)."""
 
-    ATOMS_PER_CALL = 512  # limits the memory; more atoms take several calls
+    ATOMS_PER_CALL = 512  # on a CPU; a GPU tells when its memory runs out
 
     def __init__(self, model: Any):
         super().__init__()
@@ -163,8 +163,9 @@ class TorchSimCalculator(ManyAtOnce):
         """All results of each structure, for any *properties*."""
         results: list[dict[str, Any]] = []
         batch: list[Atoms] = []
+        is_on_cpu = str(self.model.device).startswith("cpu")
         for atoms in structures:
-            too_many = sum(map(len, batch)) + len(atoms) > self.ATOMS_PER_CALL
+            too_many = is_on_cpu and sum(map(len, batch)) + len(atoms) > self.ATOMS_PER_CALL
             if batch and (too_many or _conditions(atoms) != _conditions(batch[0])):
                 results += self._call(batch)
                 batch = []

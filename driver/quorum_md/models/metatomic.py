@@ -45,8 +45,9 @@ from ..neighbours import Neighbours
 from ..structures.molecules import whole_molecules
 from .built_in import REMAINDERS, built_in_cutoff_A, charges_of
 from .data_range import of_file
+from .devices import check_gpu
 from .known_files import say, say_first_use
-from .potential import DATA, WeightedBaseline, check_gpu, find_model
+from .potential import DATA, WeightedBaseline, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe
 from .systems import DTYPES, SystemBatch, SystemPotential, call_model
 

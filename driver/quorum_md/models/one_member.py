@@ -36,6 +36,11 @@ def has_separate_members(committee: Potential) -> TypeGuard[JoinedPotential]:
     )
 
 
+def count_turns(committee: Potential) -> int:
+    """Return after how many turns `evaluate_in_turn` takes the same members again."""
+    return committee.n_members if has_separate_members(committee) else 1
+
+
 def evaluate_in_turn(committee: Potential, structures: Sequence[Atoms], turn: int) -> Evaluation:
     """Evaluate the member whose turn it is in place of all, if the members are separate.
 

@@ -9,10 +9,10 @@ or a `WeightedBaseline`. So the code below serves every kind of model.
 from __future__ import annotations
 
 import math
-import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +25,7 @@ from ..base.arrays import Array, Integers
 from ..errors import QuorumError, warn
 from .ase_calculator import QuorumCalculator as QuorumCalculator
 from .data_range import DataRange
+from .devices import BatchLimit
 from .ewald import NEUTRAL_E, check_boundaries
 from .files import DATA as DATA
 from .files import find_model as find_model
@@ -34,21 +35,6 @@ from .weighted_baseline import WeightedBaseline as WeightedBaseline
 from .weighted_baseline import composition_offsets as composition_offsets
 from .weighted_baseline import offsets_table as offsets_table
 from .weighted_baseline import parse_offsets as parse_offsets
-
-
-def check_gpu(device: str) -> None:
-    """Raise QuorumError if a device is a GPU ("cuda" or "cuda:N") that torch does not see."""
-    gpu = re.fullmatch(r"cuda(?::(\d+))?", device)
-    if not gpu:
-        return
-    import torch
-
-    n_gpus = torch.cuda.device_count() if torch.cuda.is_available() else 0
-    if not n_gpus:  # the version shows builds that are for CPUs alone
-        raise QuorumError(f"device: torch {torch.__version__} sees no GPU; use device cpu")
-    if int(gpu[1] or 0) >= n_gpus:
-        seen = f"torch sees {n_gpus} GPU{'s' if n_gpus > 1 else ''}, counted from 0"
-        raise QuorumError(f"device: got {device}, but {seen}; use device cuda")
 
 
 def check_cell(atoms: Atoms, where: str) -> None:
@@ -110,6 +96,11 @@ class Potential(ABC):
     def member_names(self) -> tuple[str, ...]:
         """Names of the members; empty unless each has its own."""
         return (Path(self.name).name,) if self.n_members == 1 else ()
+
+    @cached_property
+    def batch_limit(self) -> BatchLimit:
+        """The size of the batches that the memory has been found to hold."""
+        return BatchLimit()
 
     @abstractmethod
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
@@ -187,7 +178,7 @@ class Potential(ABC):
         *,
         member_energies: bool = True,
     ) -> list[Prediction]:
-        """Evaluate structures in one batched call of the model.
+        """Evaluate structures in one batched call of the model, or in several if memory runs out.
 
         Args:
             structures: one or several ase.Atoms
@@ -207,10 +198,23 @@ class Potential(ABC):
         if not structures:
             return []
         self.check(structures)
-        wants_mean = forces or virial
-        wants_members = member_forces or member_virials
         if (virial or member_virials) and not self.has_virial:
             raise QuorumError(f"{self.name} gives no stress, so no virial; keep the cell fixed")
+        wanted = forces, virial, member_forces, member_virials, member_energies
+        return self.batch_limit.in_parts(structures, partial(self._predict, *wanted))
+
+    def _predict(
+        self,
+        forces: bool,
+        virial: bool,
+        member_forces: bool,
+        member_virials: bool,
+        member_energies: bool,
+        structures: Sequence[Atoms],
+    ) -> list[Prediction]:
+        """Return the results of `evaluate` from one call of the model."""
+        wants_mean = forces or virial
+        wants_members = member_forces or member_virials
         evaluation = self.forward(structures, wants_mean or wants_members)
 
         columns = evaluation.energies_eV

@@ -26,6 +26,7 @@ from ..base.files import from_json, write_json
 from ..base.native import make_folder
 from ..errors import QuorumError
 from .checks.derivatives import slopes
+from .devices import wants_tf32
 from .known_files import locate_facts
 from .systems import SystemPotential, dense_rows
 
@@ -53,7 +54,7 @@ def probe(model: SystemPotential) -> ModelFacts:
         if stored.pop("format", None) == FORMAT:
             return ModelFacts(**stored)
     facts = _measure(model)
-    if facts.per_atom:  # the failure may be temporary: measure again next time
+    if facts.per_atom and not wants_tf32():  # else the facts may be temporary: measure again
         with suppress(OSError, QuorumError):  # with a read-only home, the next start measures again
             cached = locate_facts(model.digest)
             make_folder(cached.parent)

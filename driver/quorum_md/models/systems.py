@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from itertools import islice, product
 from types import SimpleNamespace
 from typing import Any
 
@@ -46,68 +47,71 @@ class SystemBatch:
         device: torch.device,
         gradients: bool,
     ):
-        self.systems: list[System] = []
-        self.positions: list[torch.Tensor] = []
-        self.cells: list[torch.Tensor] = []
-        self.edges: list[list[tuple[torch.Tensor, torch.Tensor]]] = []
-        components, distance = _COMPONENTS.to(device), _DISTANCE.to(device)
-
-        def leaf(values: Any) -> torch.Tensor:
-            tensor = torch.as_tensor(values, dtype=dtype, device=device)
-            return tensor.clone().requires_grad_(gradients)
-
-        for slot, atoms in enumerate(structures):
-            self.positions.append(leaf(atoms.positions))
-            self.cells.append(leaf(periodic_box(atoms)))
-            system = System(
-                torch.as_tensor(atoms.numbers, dtype=torch.int32, device=device),
-                self.positions[-1],
-                self.cells[-1],
-                torch.as_tensor(atoms.pbc, device=device),
-            )
-            self.systems.append(system)
-            self.edges.append([])
-            for number, request in enumerate(requests):
-                pairs, shifts, vectors = neighbours.compute(slot, number, atoms)
-                samples = np.concatenate([pairs.astype(np.int32), shifts], axis=1)
-                labels = torch.as_tensor(samples, dtype=torch.int32, device=device)
-                r = leaf(vectors.reshape(-1, 3, 1))
-                edges = Labels(_EDGE, labels, assume_unique=True)
-                system.add_neighbor_list(request, TensorBlock(r, edges, [components], distance))
-                self.edges[-1].append((r, labels))
+        # All structures travel in a few joint arrays, as each copy makes the host wait for a GPU.
+        lists = [
+            neighbours.compute(slot, number, atoms)
+            for slot, atoms in enumerate(structures)
+            for number in range(len(requests))
+        ]
+        parts = [x for atoms in structures for x in (atoms.positions, periodic_box(atoms))]
+        parts += [vectors for _, _, vectors in lists]
+        self._n_lists = len(requests)
+        self._lengths = [len(part) for part in parts]
+        # (rows, 3) positions and cell of each structure, then the vectors of each list
+        self._vectors = torch.from_numpy(np.concatenate(parts)).to(dtype)
+        self._leaf = self._vectors.to(device, copy=True).requires_grad_(gradients)
+        samples = [
+            np.concatenate(own[:2], axis=1, dtype=np.int32, casting="unsafe") for own in lists
+        ]
+        self._pairs = [torch.from_numpy(own[:, :2]) for own in samples]
+        views = self._leaf.split(self._lengths)
+        numbers = _send([atoms.numbers.astype(np.int32) for atoms in structures], device)
+        periodic = _send([atoms.pbc for atoms in structures], device)
+        n_views = 2 * len(structures)
+        edges = zip(views[n_views:], _send(samples, device), strict=True)
+        components = _COMPONENTS.to(device)
+        distance = _DISTANCE.to(device)
+        self.systems = [*map(System, numbers, views[:n_views:2], views[1:n_views:2], periodic)]
+        for system, request in product(self.systems, requests):
+            vectors, rows = next(edges)
+            labels = Labels(_EDGE, rows, assume_unique=True)
+            block = TensorBlock(vectors.reshape(-1, 3, 1), labels, [components], distance)
+            system.add_neighbor_list(request, block)
 
     def gradient(self, columns: torch.Tensor, cotangents: Array) -> tuple[list[Array], list[Array]]:
         """Gradients of ``columns`` (S, M) from these systems, see `Evaluation.gradient`."""
-        edges = [r for per_system in self.edges for r, _ in per_system]
-        leaves = [*self.positions, *self.cells, *edges]
-        gradients: Sequence[torch.Tensor] = [torch.zeros_like(leaf) for leaf in leaves]
+        slope = torch.zeros_like(self._vectors)
         if columns.requires_grad:
             weights = torch.as_tensor(cotangents, dtype=columns.dtype, device=columns.device)
             # gradient of a sum: with the weights as an argument, torch would spend a second on
             # imports
             with torch.enable_grad():
                 total = (weights * columns).sum()
-            gradients = torch.autograd.grad(
-                total, leaves, retain_graph=True, materialize_grads=True
-            )
-        slopes = (slope.double() for slope in gradients)
-        by_position = [next(slopes) for _ in self.systems]
-        by_cell = [next(slopes) for _ in self.systems]
+            options = {"retain_graph": True, "materialize_grads": True}
+            slope = torch.autograd.grad(total, self._leaf, **options)[0].cpu()
+        vectors, slopes = (x.double().split(self._lengths) for x in (self._vectors, slope))
+        n_views = 2 * len(self.systems)
+        edges = zip(self._pairs, vectors[n_views:], slopes[n_views:], strict=True)
         forces, virials = [], []
-        for s, lists in enumerate(self.edges):
-            x, h = self.positions[s].detach().double(), self.cells[s].detach().double()
-            force = 0.0 - by_position[s]  # unlike a plain minus, this never gives −0
-            virial = 0.0 - (x.T @ by_position[s] + h.T @ by_cell[s])
-            for r, labels in lists:
-                by_edge = next(slopes).reshape(-1, 3)
+        for k in range(0, n_views, 2):
+            force = 0.0 - slopes[k]  # unlike a plain minus, this never gives −0
+            virial = 0.0 - (vectors[k].T @ slopes[k] + vectors[k + 1].T @ slopes[k + 1])
+            for pairs, r, by_edge in islice(edges, self._n_lists):
                 for axis, g in enumerate(by_edge.unbind(dim=1)):
                     # bincount is ten times faster than index_add_ into rows of three
-                    force[:, axis] += torch.bincount(labels[:, 0], g, len(x))
-                    force[:, axis] -= torch.bincount(labels[:, 1], g, len(x))
-                virial -= r.detach().reshape(-1, 3).double().T @ by_edge
-            forces.append(force.cpu().numpy())
-            virials.append((0.5 * (virial + virial.T)).cpu().numpy())
+                    force[:, axis] += torch.bincount(pairs[:, 0], g, len(force))
+                    force[:, axis] -= torch.bincount(pairs[:, 1], g, len(force))
+                virial -= r.T @ by_edge
+            forces.append(force.numpy())
+            virials.append((0.5 * (virial + virial.T)).numpy())
         return forces, virials
+
+
+def _send(arrays: Sequence[np.ndarray], device: torch.device) -> Sequence[torch.Tensor]:
+    """Return arrays as tensors on a device, by a single copy."""
+    if not arrays:
+        return ()
+    return torch.from_numpy(np.concatenate(arrays)).to(device).split([*map(len, arrays)])
 
 
 def dense_rows(block: TensorBlock, first: torch.Tensor, n_rows: int) -> torch.Tensor:
@@ -180,7 +184,10 @@ class SystemPotential(Potential):
             batch = self.batch(structures, gradients)
             rows = self.columns(batch.systems)
             totals = torch.stack([r.sum(dim=0) for r in rows])
-        tables = [r.detach().cpu().numpy() for r in rows] if self.per_atom else None
+        tables = None
+        if self.per_atom:
+            ends = np.cumsum([len(r) for r in rows[:-1]], dtype=int)
+            tables = np.split(torch.cat([*rows]).detach().cpu().numpy(), ends)
         return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
 
     def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:

@@ -270,7 +270,8 @@ def msd(
     followed = Followed(whole, element)
     values = per_origin(followed, chosen)
     axis = Axis("lag", unit, tuple((chosen * factor).tolist()))
-    notes, span = (DYNAMICS, *followed.notes), stride * int(chosen[-1])
+    notes: tuple[Sentence, ...] = DYNAMICS, *followed.notes
+    span = stride * int(chosen[-1])
     if is_default and chosen[-1] < _FIT_POINTS and (fitted := int(_WINDOW_END * len(steps))) > 1:
         notes += (
             f"its lags end at {chosen[-1] * factor:g} {unit}, 1/25 of the run; diffusion is fitted "

@@ -11,9 +11,6 @@
 
 namespace quorum {
 
-namespace {
-
-// The same potential for some of its elements, in the order of the file.
 DensityParameters with_elements(const DensityParameters &all, const std::vector<int> &numbers)
 {
   std::vector<std::pair<int, int>> kept;    // species in the file, atomic number
@@ -23,8 +20,11 @@ DensityParameters with_elements(const DensityParameters &all, const std::vector<
   auto p = all;
   p.n_species = int(kept.size());
   p.species_of_number.clear();
-  for (const auto &[species, number] : kept)
-    p.species_of_number.emplace(number, int(p.species_of_number.size()));
+  p.species_of_file.assign(size_t(all.n_species), -1);
+  for (const auto &[species, number] : kept) {
+    p.species_of_file[species] = int(p.species_of_number.size());
+    p.species_of_number[number] = p.species_of_file[species];
+  }
   for (auto *tensor : {&p.embedding, &p.scale, &p.shift, &p.gate, &p.bias_1, &p.reference_eV,
                        &p.mean_shift, &p.deviation_shift}) {
     const auto from = std::exchange(*tensor, {});
@@ -41,7 +41,6 @@ DensityParameters with_elements(const DensityParameters &all, const std::vector<
   return p;
 }
 
-// ε V, for densities by element: (4, S · n, Q).
 std::vector<double> embedded_mixing(const DensityParameters &p)
 {
   const int row = p.n_radial * p.n_mixed;
@@ -56,6 +55,8 @@ std::vector<double> embedded_mixing(const DensityParameters &p)
       }
   return result;
 }
+
+namespace {
 
 // First layer's weights of the products, where c_q c_q′ and c_q′ c_q are one feature.
 std::vector<double> weights_of_products(const DensityParameters &p)

@@ -35,7 +35,14 @@ struct DensityParameters : DensitySizes {
   std::vector<double> pair_strength, pair_length, pair_inner, pair_outer;    // (S, S)
   std::vector<double> remainder_weights;    // (K, weights); empty if the heads are the members
   std::vector<double> remainder_head;       // mean_weight before a tuning; else empty
+  std::vector<int> species_of_file;         // after `with_elements`: the new index of each, or −1
 };
+
+// The same potential for some of its elements, in the order of the file. The weights of the
+// remainders stay those of the file.
+DensityParameters with_elements(const DensityParameters &all, const std::vector<int> &numbers);
+// ε V, for densities by element: (4, S · n, Q).
+std::vector<double> embedded_mixing(const DensityParameters &p);
 
 // Memory in pieces of a cache line, aligned to them.
 struct alignas(64) Line {

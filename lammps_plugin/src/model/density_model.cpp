@@ -1,11 +1,12 @@
 // Which files the kernel of the built-in potential can run: from a TorchScript module to its tensors.
 
-#include "density/kernel.h"
+#include "gpu/committee.h"
 #include "model/few_atoms.h"
 
 #include <ATen/Parallel.h>
 #include <torch/csrc/jit/api/module.h>
 
+#include <optional>
 #include <stdexcept>
 
 namespace quorum {
@@ -203,30 +204,15 @@ double built_in_cutoff_A(const torch::jit::Module &module)
   return wraps ? built_in_cutoff_A(module.attr(inner).toModule()) : 0.0;
 }
 
-// Atoms of every element closer and farther than they ever are, within the cutoff of each other.
-Cluster few_atoms(const DensityParameters &p, const std::vector<int> &atomic_numbers)
-{
-  std::mt19937 engine(11);
-  Cluster cluster;
-  const int n = std::max(8, 2 * int(atomic_numbers.size()));
-  const double spacing = 0.42 * p.cutoff_A;
-  for (int k = 0; k < n; k++) {
-    cluster.atomic_numbers.push_back(atomic_numbers[k % atomic_numbers.size()]);
-    for (const int place : {k % 2, k / 2 % 2, k / 4})
-      cluster.positions_A.push_back(spacing * (place + uniform(engine, 0.0, 0.4)));
-  }
-  cluster.n_centers = n;
-  find_edges(cluster, {{p.cutoff_A, true}}, n);
-  return cluster;
-}
-
 }    // namespace
 
 // An evaluator for the module of a metatomic file that holds the built-in potential, as `quorum fit`
 // writes it, scaled by `quorum calibrate` or not; compared with `reference`, the same file in
-// TorchScript, on a few atoms. Throws Unlike if it cannot be used.
+// TorchScript, on a few atoms. With `on_gpu`, dynamics runs there. Throws Unlike if the kernel does not
+// fit the file, and std::runtime_error if the GPU fails.
 static std::unique_ptr<Evaluator> open_density_kernel(const torch::jit::Module &file,
-                                                      Evaluator &reference, bool members)
+                                                      Evaluator &reference, bool members,
+                                                      const std::optional<gpu::Placement> &on_gpu)
 {
   const auto &info = reference.info();
   DensityParameters p;
@@ -247,7 +233,7 @@ static std::unique_ptr<Evaluator> open_density_kernel(const torch::jit::Module &
                            }};
   auto kernel = density_evaluator(p, info, members, threads);
   // a file of another version of this package may hold another formula under the same names
-  const auto cluster = few_atoms(p, info.atomic_numbers);
+  const auto cluster = place_few_atoms(p.cutoff_A, info.atomic_numbers);
   const auto &rows = kernel->forward(cluster, true);
   const auto &expected = reference.forward(cluster, true);
   const std::vector<double> cotangents(kernel->n_columns(), 1.0 / kernel->n_columns());
@@ -256,7 +242,7 @@ static std::unique_ptr<Evaluator> open_density_kernel(const torch::jit::Module &
       !agree(kernel->gradient(cotangents).edges_eV_A[0],
              reference.gradient(cotangents).edges_eV_A[0], 10.0 * tolerance))
     throw Unlike("its energies or forces are not those of the kernel");
-  return kernel;
+  return on_gpu ? gpu::add_gpu(std::move(kernel), p, *on_gpu) : std::move(kernel);
 }
 
 }    // namespace quorum

@@ -23,6 +23,7 @@ struct Options {
   bool members = true;       // false: only the output `energy` is evaluated
   std::string kernel = "auto";    // on, off, or auto: the hand-made code where the file has one
   int local_rank = 0;        // which GPU of the machine `device cuda` means
+  std::string cache;         // folder for code that is compiled for a GPU; empty if there is none
 };
 
 // A neighbour list that the model asks for.
@@ -92,6 +93,21 @@ struct EdgeBlock {
 };
 using EdgeSink = std::function<void(const EdgeBlock &)>;
 
+// The atoms of a rank, for a model that finds their neighbours itself.
+struct RankAtoms {
+  int n_local;                               // ghosts follow
+  const std::vector<int> &atomic_numbers;    // 0: the model does not see this atom
+  const double *positions_A;                 // 3 per atom
+  bool are_near;                             // they are those of the last call, a step further
+};
+
+// Of the mean energy of the local atoms.
+struct AtomResults {
+  const double *forces_eV_A;    // 3 per atom, ghosts too; they last until the next call
+  std::array<double, 9> virial_eV{};
+  std::vector<double> totals_eV{};    // of each column
+};
+
 struct ModelInfo {
   std::string evaluator;    // what runs the model, for the user to read
   std::vector<int> atomic_numbers;
@@ -99,6 +115,9 @@ struct ModelInfo {
   double declared_range_A = 0.0;
   bool single_precision = false;
   bool is_kernel = false;       // the hand-made code runs it
+  bool reads_atoms = false;     // it has `forward_atoms`
+  std::string gpu;              // on which it runs in this process, if any
+  std::string warning;          // why it does not run in the fastest way
   bool has_extensions = false;
   bool has_remainders = false;  // its members differ in all weights; see Evaluator::remainders_eV
   bool has_baseline = false;    // the last column is the baseline of a weighted baseline
@@ -110,6 +129,7 @@ struct ModelInfo {
   std::vector<double> charges_e;
   // of models that only Python can run: all ranks call them together
   bool whole_system = false, energies_per_atom = true;
+  bool is_shared = false;       // their process evaluates other simulations too, in batches
   double seconds = 0.0;         // that the last evaluation took
   std::string sha256;
 };
@@ -144,6 +164,10 @@ class Evaluator {
   {
     throw std::runtime_error("it reads no neighbour lists");
   }
+  virtual AtomResults forward_atoms(const RankAtoms &) { throw std::runtime_error("it reads no atoms"); }
+  // After `forward_atoms`: a row for each local atom, and the remainders of the members.
+  virtual std::vector<double> last_rows_eV() { return {}; }
+  virtual std::vector<double> last_remainders_eV() { return {}; }
   // Promises that only these elements come, until the next call: a model may become faster then.
   virtual void use_elements(const std::vector<int> & /* atomic_numbers */) {}
 };

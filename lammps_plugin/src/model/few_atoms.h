@@ -37,6 +37,23 @@ inline void find_edges(Cluster &cluster, const std::vector<Request> &requests, i
       }
 }
 
+// Atoms of every element closer and farther than they ever are, within the cutoff of each other.
+inline Cluster place_few_atoms(double cutoff_A, const std::vector<int> &atomic_numbers)
+{
+  std::mt19937 engine(11);
+  Cluster cluster;
+  const int n = std::max(8, 2 * int(atomic_numbers.size()));
+  const double spacing = 0.42 * cutoff_A;
+  for (int k = 0; k < n; k++) {
+    cluster.atomic_numbers.push_back(atomic_numbers[k % atomic_numbers.size()]);
+    for (const int place : {k % 2, k / 2 % 2, k / 4})
+      cluster.positions_A.push_back(spacing * (place + uniform(engine, 0.0, 0.4)));
+  }
+  cluster.n_centers = n;
+  find_edges(cluster, {{cutoff_A, true}}, n);
+  return cluster;
+}
+
 // True if values differ from the expected ones by at most `tolerance` times the largest of these.
 inline bool agree(const std::vector<double> &values, const std::vector<double> &expected,
                   double tolerance)

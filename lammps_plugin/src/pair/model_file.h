@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cmath>
@@ -98,20 +99,37 @@ inline std::string recall_sha256(const std::string &name)
   return known[key];
 }
 
+// Returns this user's cache, as quorum_md.base.native has it; empty if others may write to it.
+inline std::string find_cache_folder()
+{
+  const char *given = std::getenv("XDG_CACHE_HOME"), *home = std::getenv("HOME");
+  const bool own = given && given[0] == '/';
+  if (!own && !home) return "";
+  const auto folder = (own ? std::string(given) : std::string(home) + "/.cache") + "/quorum-md";
+  std::error_code ignored;
+  std::filesystem::create_directories(folder, ignored);
+  struct stat status;
+  if (stat(folder.c_str(), &status) || status.st_uid != geteuid() || status.st_mode & 022) return "";
+  return folder;
+}
+
+// True if a file has the code of the built-in potential, by the list of names at its end.
+inline bool has_built_in_code(const std::string &name)
+{
+  std::ifstream file(name, std::ios::binary | std::ios::ate);
+  std::string end(size_t(std::clamp<std::streamoff>(file.tellg(), 0, 1 << 20)), '\0');
+  file.seekg(-std::streamoff(end.size()), std::ios::end).read(end.data(), std::streamsize(end.size()));
+  return end.find("quorum_md/models/density") != end.npos;
+}
+
 // True if this user opens a file for the first time; for only one of several jobs or partitions. The
 // notes are shared with quorum_md.models.probe, and are ignored if others may write to their folder.
 inline bool is_first_use(const std::string &sha256)
 {
   const char *known = std::getenv("QUORUM_KNOWN_MODELS");    // of a parent without a cache
   if (known && std::string(known).find(sha256) != std::string::npos) return false;
-  const char *given = std::getenv("XDG_CACHE_HOME"), *home = std::getenv("HOME");
-  const bool own = given && given[0] == '/';
-  if (!own && !home) return true;
-  const auto folder = (own ? std::string(given) : std::string(home) + "/.cache") + "/quorum-md";
-  std::error_code ignored;
-  std::filesystem::create_directories(folder, ignored);
-  struct stat status;
-  if (stat(folder.c_str(), &status) || status.st_uid != geteuid() || status.st_mode & 022) return true;
+  const auto folder = find_cache_folder();
+  if (folder.empty()) return true;
   const auto note = folder + "/model-" + sha256.substr(0, 40) + ".json";
   const int file = ::open(note.c_str(), O_WRONLY | O_CREAT | O_EXCL, 0644);
   if (file < 0) return errno != EEXIST;

@@ -17,6 +17,8 @@
 #include "update.h"
 #include "variable.h"
 
+#include <numeric>
+
 using namespace LAMMPS_NS;
 
 // LAMMPS before 2025 has no such flag.
@@ -58,12 +60,23 @@ void PairQuorum::together(const std::function<void()> &work, const std::string &
   if (!problem.empty()) error->all(FLERR, who + problem);
 }
 
-// With `direct`, the layout has only the local atoms: the model reads LAMMPS's lists itself.
-void PairQuorum::build_layout(bool direct)
+void PairQuorum::find_numbers()
 {
   numbers_.resize(size_t(atom->nlocal + atom->nghost));
   for (size_t i = 0; i < numbers_.size(); i++)
     numbers_[i] = atom->mask[i] & hidden_ ? 0 : number_of_type_[atom->type[i]];
+}
+
+const NeighList &PairQuorum::current_list()
+{
+  if (list->occasional) neighbor->build_one(list);
+  return *list;
+}
+
+// With `direct`, the layout has only the local atoms: the model reads LAMMPS's lists itself.
+void PairQuorum::build_layout(bool direct)
+{
+  current_list();
   const quorum::AtomsView view{*atom, *list, list->inum + (ghostneigh ? list->gnum : 0), numbers_};
   const auto &requests = model_->info().requests;
   if (direct)
@@ -100,7 +113,7 @@ static std::array<double, 2> against_first(const double *row, int n)
 
 // Writes LAMMPS's energies of the driving potential, in all and per atom, and the spread per atom.
 void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive,
-                           bool with_spread)
+                           bool with_total, bool with_spread)
 {
   const int n_columns = facts_.n_columns;
   const bool per_atom = model_->info().energies_per_atom;
@@ -115,7 +128,7 @@ void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Dri
     const double mean = row[0] + sum / n_members_;
     const double base = model_->info().has_baseline ? row[n_members_] : mean;
     const double energy = unit_ * (base + drive.mixing * (mean - base));
-    if (eflag_global) eng_vdwl += energy;
+    if (eflag_global && with_total) eng_vdwl += energy;
     if (!per_atom) continue;
     const int i = layout_.atom[c];
     if (eflag_atom) eatom[i] += energy;
@@ -264,6 +277,25 @@ const std::vector<double> &PairQuorum::evaluate_lists()
   return rows_eV;
 }
 
+// Lets the model find the neighbours, and takes forces, virial and total energy. Returns the energies
+// of all local atoms if they are wanted.
+std::vector<double> PairQuorum::evaluate_atoms(bool with_rows)
+{
+  const auto results = model_->forward_atoms({atom->nlocal, numbers_, atom->x[0], neighbor->ago > 0});
+  double *forces = atom->f[0];
+  for (size_t k = 0; k < 3 * numbers_.size(); k++) forces[k] += unit_ * results.forces_eV_A[k];
+  quorum::Tensor w{};
+  for (size_t k = 0; k < w.size(); k++) w[k] = unit_ * results.virial_eV[k];
+  take_virial(w);
+  totals_eV_ = results.totals_eV;
+  const double sum_eV = std::accumulate(totals_eV_.begin(), totals_eV_.end(), 0.0);
+  if (eflag_global) eng_vdwl += unit_ * sum_eV / n_members_;
+  if (!with_rows) return {};
+  layout_.atom.resize(size_t(atom->nlocal));
+  std::iota(layout_.atom.begin(), layout_.atom.end(), 0);
+  return model_->last_rows_eV();
+}
+
 void PairQuorum::compute(int eflag, int vflag)
 {
   if (!is_ready_) error->all(FLERR, "pair_style quorum: {}", NOT_READY);
@@ -273,16 +305,21 @@ void PairQuorum::compute(int eflag, int vflag)
   unit_ = energy_unit_ * scale();
   if (int(spread_.size()) < atom->nmax) spread_.resize(atom->nmax);
   // the same in every step, so that rounding does not depend on which steps have output
-  const bool direct = model_->reads_lists() && !fold_ && !deviation_;
-  build_layout(direct);
+  auto input = model_->reads_lists() && !fold_ && !deviation_ ? Input::LISTS : Input::EDGES;
+  if (model_->info().reads_atoms && !fold_ && !deviation_ && !vflag_atom && !cvflag_atom)
+    input = Input::ATOMS;
+  find_numbers();
+  if (input != Input::ATOMS) build_layout(input == Input::LISTS);
 
   // models refuse systems without atoms: an empty rank only takes part in what all ranks do
-  const bool empty = layout_.cluster.n_centers == 0 && !model_->info().whole_system;
+  const int n_centers = input == Input::ATOMS ? atom->nlocal : layout_.cluster.n_centers;
+  const bool empty = n_centers == 0 && !model_->info().whole_system;
   const std::string who = "pair_style quorum: " + options_.file + ": ";
   const bool perturbed = is_perturbed();
   const bool deviation = !perturbed && deviation_ && deviation_->is_due(update->ntimestep);
-  const std::vector<double> none;
-  const std::vector<double> *rows_eV = &none;
+  const bool is_look_due = !perturbed && lookout_ && lookout_->is_due() && unit_ != 0.0;
+  std::vector<double> fetched_eV;
+  const std::vector<double> *rows_eV = &fetched_eV;
   totals_eV_.assign(facts_.n_columns, 0.0);
   quorum::Drive drive = {std::vector<double>(n_members_, 1.0 / n_members_)};
   const bool has_baseline = model_->info().has_baseline;
@@ -290,8 +327,14 @@ void PairQuorum::compute(int eflag, int vflag)
   // every call of `together` makes the ranks wait for each other: one is enough without a baseline
   together([&] {
     if (empty) return;
-    rows_eV = direct ? &evaluate_lists() : &summed(model_->forward(layout_.cluster, true));
-    if (!direct && !has_baseline) take_gradient(model_->gradient(drive.cotangents, deviation));
+    if (input == Input::ATOMS)
+      fetched_eV = evaluate_atoms(eflag_atom || is_look_due || !modify->get_fix_by_style("^pair$").empty());
+    else if (input == Input::LISTS)
+      rows_eV = &evaluate_lists();
+    else {
+      rows_eV = &summed(model_->forward(layout_.cluster, true));
+      if (!has_baseline) take_gradient(model_->gradient(drive.cotangents, deviation));
+    }
   }, who);
   model_->allow_turns(false);
   if (has_baseline) {
@@ -301,7 +344,8 @@ void PairQuorum::compute(int eflag, int vflag)
     drive = quorum::weighted_baseline(totals, model_->info().sigma_eV);
     together([&] { if (!empty) take_gradient(model_->gradient(drive.cotangents, deviation)); }, who);
   }
-  take_rows(*rows_eV, drive, !perturbed);
+  if (input != Input::ATOMS || !fetched_eV.empty())
+    take_rows(*rows_eV, drive, input != Input::ATOMS, !perturbed);
   double coulomb_energy = charges_ ? charges_->add(*this, numbers_, scale()) : 0.0;
   if (perturbed) return;
   // fix numdiff ends with the atoms of the step again, after fix quorum/charges has had its turn
@@ -309,11 +353,10 @@ void PairQuorum::compute(int eflag, int vflag)
   if (comm->me == 0) coulomb_energy += kspace_energy_;
   for (int m = 0; m < nextra; m++) pvector[m] = unit_ * totals_eV_[m] + coulomb_energy;
   if (deviation) write_deviation();
-  if (model_->info().has_remainders) add_remainders(direct, empty);
+  if (model_->info().has_remainders) add_remainders(input, empty);
   check_rounding(*rows_eV);
   displacements_.follow();
-  if (lookout_ && lookout_->is_due() && unit_ != 0.0)
-    lookout_->look(*list, numbers_, spread_, std::abs(unit_));
+  if (is_look_due) lookout_->look(current_list(), numbers_, spread_, std::abs(unit_));
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);
 }
@@ -383,15 +426,17 @@ bool PairQuorum::are_turns_allowed() const
 }
 
 // Completes the members' energies where they are due. At other steps they are not numbers.
-void PairQuorum::add_remainders(bool direct, bool empty)
+void PairQuorum::add_remainders(Input input, bool empty)
 {
   std::vector<double> remainders_eV(size_t(n_members_), 0.0);
   if (!are_members_due())
     remainders_eV.assign(size_t(n_members_), std::nan(""));
   else
     together([&] {
-      if (direct) build_layout(false);
-      if (!empty) remainders_eV = model_->remainders_eV(layout_.cluster);
+      if (empty) return;
+      if (input == Input::LISTS) build_layout(false);
+      remainders_eV =
+          input == Input::ATOMS ? model_->last_remainders_eV() : model_->remainders_eV(layout_.cluster);
     }, "pair_style quorum: " + options_.file + ": ");
   for (int m = 0; m < nextra; m++) pvector[m] += unit_ * remainders_eV[size_t(m)];
 }
@@ -483,6 +528,14 @@ void *PairQuorum::extract(const char *name, int &dimension)
     dimension = 0;
     const auto problem = quorum::problem_of([&] { remote_s_ = model_->measure_remote_s(); });
     return problem.empty() ? &remote_s_ : nullptr;
+  }
+  // instances whose model waits for a GPU, and which share no state, may run in threads
+  if (std::strcmp(name, "quorum_may_overlap") == 0 && model_) {
+    dimension = 0;
+    const bool waits = model_->info().reads_atoms || model_->info().is_shared;
+    const bool is_alone = force->pair == this && !force->kspace && !uses_torch_module_;
+    may_overlap_ = waits && is_alone;
+    return &may_overlap_;
   }
   dimension = 2;
   return std::strcmp(name, "scale") == 0 ? scale_ : nullptr;

@@ -60,11 +60,16 @@ class PairQuorum : public Pair {
   const std::vector<double> &totals_eV() const { return totals_eV_; }
 
  private:
+  // What the model gets in a step: copies of all edges, the lists of LAMMPS, or only the atoms.
+  enum class Input { EDGES, LISTS, ATOMS };
+
   void together(const std::function<void()> &work, const std::string &who = "pair_style quorum: ");
   void load();
   void close_model();
   bool is_driven_by_mean() const { return driven_by_ == "mean"; }
+  void log_gpus();
   void init_ghosts();
+  bool needs_lists_always() const;
   std::string open_file(const quorum::Options &options, std::shared_ptr<quorum::Evaluator> &model,
                         quorum::ModelFacts &facts, const std::string &who = "pair_style quorum: ");
   std::string not_local() const;
@@ -78,10 +83,14 @@ class PairQuorum : public Pair {
   void check_neighbours();
   void check_request() const;
   void check_rounding(const std::vector<double> &rows_eV);
+  void find_numbers();
+  const NeighList &current_list();
   void build_layout(bool direct);
   const std::vector<double> &summed(const std::vector<double> &rows_eV);
   const std::vector<double> &evaluate_lists();
-  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive, bool with_spread);
+  std::vector<double> evaluate_atoms(bool with_rows);
+  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive, bool with_total,
+                 bool with_spread);
   void take_virial(const quorum::Tensor &virial);
   template <class... Edges> void take_atom_virials(const Edges &...edges);
   void take_gradient(const quorum::Gradient &gradient);
@@ -89,7 +98,7 @@ class PairQuorum : public Pair {
   bool is_perturbed() const;
   bool are_members_due() const;
   bool are_turns_allowed() const;
-  void add_remainders(bool direct, bool empty);
+  void add_remainders(Input input, bool empty);
 
   Opener opener_;
   quorum::Options options_;
@@ -98,6 +107,8 @@ class PairQuorum : public Pair {
   std::string driven_by_;                 // value of the keyword: "mean", or a member
   int model_number_ = 0;
   double remote_s_ = 0.0;                 // for extract()
+  double may_overlap_ = 0.0;              // likewise: 0 or 1
+  bool uses_torch_module_ = false;        // of `open_another`, which other instances may share
   bool is_ready_ = false;                 // init_style() has seen this model
   int n_members_ = 0;
   bool fold_ = false;                     // images of an atom are one atom

@@ -18,6 +18,7 @@
 #include "modify.h"
 #include "neighbor.h"
 #include "platform.h"
+#include "universe.h"
 #include "update.h"
 
 #include <utility>
@@ -30,7 +31,8 @@ static constexpr double LEAST_GHOSTS_A = 1e-3;    // see init_ghosts()
 static int local_rank(int fallback)
 {
   for (const char *name : {"MPI_LOCALRANKID", "OMPI_COMM_WORLD_LOCAL_RANK",
-                           "MV2_COMM_WORLD_LOCAL_RANK", "PMI_LOCAL_RANK", "SLURM_LOCALID"})
+                           "MV2_COMM_WORLD_LOCAL_RANK", "PMI_LOCAL_RANK", "PALS_LOCAL_RANKID",
+                           "SLURM_LOCALID"})
     if (const char *value = std::getenv(name)) return std::atoi(value);
   return fallback;
 }
@@ -60,7 +62,8 @@ void PairQuorum::settings(int narg, char **arg)
 
   options_ = quorum::Options();
   options_.file = find_model(arg[0]);
-  options_.local_rank = local_rank(comm->me);
+  options_.local_rank = local_rank(universe->me);
+  options_.cache = quorum::find_cache_folder();
   deviation_.reset();
   outside_ = "warn";
   driven_by_ = "mean";
@@ -132,6 +135,35 @@ static bool is_for_python(const std::string &file)
       (!platform::file_is_readable(file) && file.find_first_of(" *?") != std::string::npos);
 }
 
+// True for a metatomic file that goes to the process which serves a GPU for all simulations of a job.
+// The built-in potential has a kernel of its own, and a box on several ranks fills a GPU by itself.
+static bool is_for_batches(const quorum::Options &options, int n_ranks)
+{
+  const char *batches = std::getenv("QUORUM_BATCHES");
+  const bool is_wanted = options.device != "cpu" || (batches && std::strcmp(batches, "on") == 0);
+  return is_wanted && std::getenv("QUORUM_JOB") && n_ranks == 1 && options.kernel != "on" &&
+      platform::file_is_readable(options.file) && !quorum::has_built_in_code(options.file);
+}
+
+// Logs the GPU of each rank.
+void PairQuorum::log_gpus()
+{
+  const auto &gpu = model_->info().gpu;
+  if (options_.device == "cpu" || model_->info().whole_system) return;
+  char host[MPI_MAX_PROCESSOR_NAME + 1] = {};
+  int length = 0;
+  MPI_Get_processor_name(host, &length);
+  const char *visible = std::getenv("CUDA_VISIBLE_DEVICES");
+  auto own = fmt::format("rank {} on {} uses {}", universe->me, host, gpu);
+  if (visible) own += fmt::format(" of CUDA_VISIBLE_DEVICES={}", visible);
+  constexpr int WIDTH = 400;
+  own.resize(WIDTH - 1);
+  std::string all(size_t(comm->nprocs) * WIDTH, '\0');
+  MPI_Gather(own.c_str(), WIDTH, MPI_CHAR, all.data(), WIDTH, MPI_CHAR, 0, world);
+  for (int rank = 0; rank < comm->nprocs && comm->me == 0; rank++)
+    utils::logmesg(lmp, "  quorum: {}\n", all.c_str() + rank * WIDTH);
+}
+
 // Opens a metatomic file and returns its SHA-256.
 std::string PairQuorum::open_file(const quorum::Options &options,
                                   std::shared_ptr<quorum::Evaluator> &model,
@@ -189,6 +221,7 @@ std::shared_ptr<quorum::Evaluator> PairQuorum::open_another(const std::string &n
   options.file = find_model(name);
   std::shared_ptr<quorum::Evaluator> model;
   open_file(options, model, facts, "fix quorum/swap: estimate: ");
+  uses_torch_module_ |= !model->info().is_kernel;
   return model;
 }
 
@@ -203,6 +236,7 @@ void PairQuorum::load()
   if (!in_python && !is_driven_by_mean())
     error->all(FLERR, "pair_style quorum: keyword driven_by: {} is one model, expected a file or a "
                "calculator for each member; give these, or leave it out", options_.file);
+  in_python = in_python || is_for_batches(options_, comm->nprocs);
   if (in_python) {
     together([&] {
       const auto model = std::make_shared<quorum::PythonModel>(options_, driven_by_, world);
@@ -222,6 +256,8 @@ void PairQuorum::load()
   if (comm->me == 0)
     // indented, and no command first: logs are read again, by people and by programs
     utils::logmesg(lmp, "  {} (SHA-256 {}) runs in {}\n", options_.file, sha256, info.evaluator);
+  log_gpus();
+  if (!info.warning.empty()) error->warning(FLERR, "pair_style quorum: {}", info.warning);
   if (comm->me == 0 && !info.member_scale.empty())
     utils::logmesg(lmp, "  quorum: a member whose deviation is scaled by {}\n", info.member_scale);
   const char *kind = info.has_remainders ? "from all weights" : "models or heads";
@@ -392,6 +428,15 @@ void PairQuorum::init_ghosts()
   comm->cutghostuser = std::max(comm->cutghostuser, LEAST_GHOSTS_A);
 }
 
+// False if a GPU finds the neighbours, so that only the alarm reads a list of LAMMPS now and then.
+// Those lists would take longer than the model.
+bool PairQuorum::needs_lists_always() const
+{
+  for (const auto *compute : modify->get_compute_list())
+    if (compute->pressatomflag) return true;
+  return !model_->info().reads_atoms || force->pair != this || charges_ || deviation_ || fold_;
+}
+
 void PairQuorum::init_style()
 {
   if (!force->newton_pair)
@@ -446,6 +491,7 @@ void PairQuorum::init_style()
       ghostneigh = 1;
     }
   }
+  if (!needs_lists_always()) flags |= NeighConst::REQ_OCCASIONAL;
   neighbor->add_request(this, flags);
   is_ready_ = true;
 }

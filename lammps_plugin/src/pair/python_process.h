@@ -1,5 +1,6 @@
-// A process of quorum_md.lammps.evaluate, which all styles with the same model share. It ends when its
-// socket is closed, and so always with LAMMPS.
+// A connection to a process of quorum_md.lammps.evaluate, which all styles with the same model share.
+// If that process serves a GPU, each style has a connection of its own. It ends when its last socket is
+// closed, and so always with LAMMPS.
 
 #pragma once
 
@@ -35,7 +36,9 @@ class PythonProcess {
     for (char **variable = environ; *variable; variable++)
       // torch sets this one when it fits a surrogate
       if (std::string(*variable).rfind("TORCHINDUCTOR_CACHE_DIR=", 0) != 0) key += *variable;
-    auto process = loaded.find(key, [](const auto &kept) { return kept->is_current(); });
+    auto process = loaded.find(key, [](const auto &kept) {
+      return (!kept->is_shared_ || kept.use_count() == 1) && kept->is_current();
+    });
     if (process) return process;
     loaded.close_idle();
     process = std::make_shared<PythonProcess>();
@@ -53,6 +56,7 @@ class PythonProcess {
   }
 
   const Answer &facts() const { return facts_; }
+  bool is_shared() const { return is_shared_; }
 
   Answer ask(std::vector<double> message) const
   {
@@ -100,6 +104,9 @@ class PythonProcess {
                              "the Python that it is installed in";
     facts_ = receive();
     lost_message_ = "its Python process has ended; look for what it wrote, or for too little memory";
+    is_shared_ = ask({FILES}).numbers[1] != 0.0;
+    // quorum_md.lammps.replica reads these words
+    if (is_shared_) lost_message_ = "the process that serves the GPU has ended";
   }
 
   // Receives a text and numbers. Without numbers, the text is an error message.
@@ -125,6 +132,7 @@ class PythonProcess {
   }
 
   int socket_ = -1;
+  bool is_shared_ = false;
   pid_t parent_ = 0, process_ = 0;
   std::string lost_message_;
   Answer facts_;

@@ -13,7 +13,7 @@ from ase import Atoms
 from ...base import checks
 from ...base.checks import at_least, at_most, expect
 from ...base.cores import find_rank_limit
-from ...base.mpi import has_gpu
+from ...base.gpus import has_gpu
 from ...base.run_file import InputFile
 from ...base.values import FilePath
 from ...models.dft.code import Code

@@ -11,7 +11,7 @@ from ...base.crashes import find_first_start
 from ...base.files import STOPPED, OutOfTime
 from ...base.mpi import run_on_all
 from ...base.progress_log import listening
-from ...base.run_file import has_only_model, names_one_gpu
+from ...base.run_file import has_only_model, read_gpu_use
 from ...errors import QuorumError
 from ...phases.execution.preparation import find_phases
 from ...phases.system.input import read_phases
@@ -41,7 +41,7 @@ if __name__ == "__main__":
             "phases",
             False,
             _work,
-            keeps_gpus=names_one_gpu(sys.argv[1]),
+            gpu_use=read_gpu_use(sys.argv[1]),
             has_script=not has_only_model(sys.argv[1]),
         )
     except QuorumError as error:

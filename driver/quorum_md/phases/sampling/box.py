@@ -107,8 +107,9 @@ class Box(FilledBox):
         self.spares = context.spares
 
     def fill(self) -> None:
-        if self.uses_kokkos:  # the switches have never been tested with its hybrid/scaled
-            raise QuorumError("arguments: `quorum phases` cannot use KOKKOS; leave out `-k on`")
+        if self.uses_kokkos and not self.lmp.has_style("pair", "hybrid/scaled/kk"):
+            fact = "this LAMMPS has no hybrid/scaled for KOKKOS, which `quorum phases` needs"
+            raise QuorumError(f"arguments: {fact}; take a later release, or leave out `-k on`")
         super().fill()
 
     def prepare(self) -> None:
@@ -208,8 +209,7 @@ class Box(FilledBox):
         before = self._gather_bath_forces()
         yield
         changes = before - self._gather_bath_forces()
-        if self.lmp.extract_setting("nlocal"):
-            self.local("f")[:] += changes[self.local("id").ravel() - 1]
+        self.set_noise(self.local("f") + changes[self.local("id").ravel().astype(int) - 1])
 
     def _gather_bath_forces(self) -> Array:
         """Return the forces (N, 3) that are not of the potential, in the units of LAMMPS."""
@@ -228,7 +228,10 @@ class Box(FilledBox):
         return Frame(cell_A, rows[:, 2:] @ np.linalg.inv(cell_A), rows[:, 1].astype(int))
 
     def set_types(self, types: Integers) -> None:
-        """Give the atoms and their ghosts these types (N,). Forces and lists stay as they are."""
+        """Give the atoms and their ghosts these types (N,). Forces and lists stay as they are.
+
+        KOKKOS sees them only after a set-up.
+        """
         if n_known := int(self.lmp.extract_setting("nall")):
             ids, own = (self.lmp.numpy.extract_atom(key, nelem=n_known) for key in ("id", "type"))
             own[:] = types[ids - 1]

@@ -143,6 +143,14 @@ def find_swap_tables(box: Box, types: Integers) -> SwapTables | None:
 
 def sweep(box: Box, tables: SwapTables, constraint: Constraint, seed: int) -> None:
     """Try to change each atom about once, between two steps of a box."""
-    frame = box.predict_half_step()
-    if np.isfinite(frame.scaled).all():  # else the next step reports the failure
-        box.set_types(box.comm.bcast(transmute(tables, frame, constraint, seed)[0]))
+    # a set-up gives the new forces, so that the trials are then those of the present positions
+    frame = box.look()[0] if box.uses_kokkos else box.predict_half_step()
+    if not np.isfinite(frame.scaled).all():  # the next step reports the failure
+        return
+    types = box.comm.bcast(transmute(tables, frame, constraint, seed)[0])
+    if not box.uses_kokkos:
+        box.set_types(types)
+        return
+    with box.keep_bath_forces():
+        box.set_types(types)
+        box.set_up()
