@@ -170,7 +170,7 @@ test-slow-new: env slurm
 
 # results on a GPU against those of the CPU, then its speed
 test-gpu: env
-	$(BIN)/pytest -m gpu --durations 40 tests/gpu
+	$(BIN)/pytest -m gpu -n 4 tests/gpu
 	$(BIN)/python tests/benchmarks/gpu.py
 
 # all runs behind docs/validation.md; it resumes where it was stopped

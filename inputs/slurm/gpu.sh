@@ -1,13 +1,11 @@
 #!/bin/bash
 # Replicas on GPUs, by `pair_style quorum model.pt device cuda` in the script. Other pair styles
-# need the GPU package of a LAMMPS of your own, and in run.toml
-#   [potential] arguments = ["-sf", "gpu", "-pk", "gpu", "1"]
+# need a LAMMPS of your own with KOKKOS or the GPU package, and in run.toml
+#   [potential] arguments = ["-k", "on", "g", "1", "-sf", "kk"]
 #
-# Every rank sees one GPU: its number on the machine modulo the GPUs there. With 4 GPUs on a machine:
-#   16 ranks, ranks_per_job = 1, 16 states: 4 states share each GPU (small systems)
-#    4 ranks, ranks_per_job = 1, 16 states: each rank has a GPU, and 4 states that take turns
+# Every rank sees one GPU, and the output says which. With 4 GPUs on a machine:
+#    4 ranks, ranks_per_job = 1, 64 states: each GPU evaluates 16 states at once (small systems)
 #   16 ranks, ranks_per_job = 4,  4 states: each state on all 4 GPUs (large systems)
-# Ranks that share a GPU are faster with CUDA's MPS than without: mps=on below.
 
 #SBATCH --job-name=remd-gpu
 #SBATCH --nodes=1                    # machines
@@ -28,16 +26,6 @@ set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}"          # the folder of run.toml
 export OMP_NUM_THREADS=1             # the GPU does the work
 export HDF5_USE_FILE_LOCKING=FALSE   # parallel file systems often have no locks
-
-mps=off                              # on: CUDA's MPS, for several ranks on one GPU
-if [ $mps = on ]; then
-    export CUDA_MPS_PIPE_DIRECTORY=$(mktemp -d)      # a daemon for this job alone
-    export CUDA_MPS_LOG_DIRECTORY=$CUDA_MPS_PIPE_DIRECTORY
-    nvidia-cuda-mps-control -d || exit 1
-    trap 'echo quit | nvidia-cuda-mps-control' EXIT
-    # the daemon counts the GPUs of the job from 0, whatever their numbers on the machine
-    export CUDA_VISIBLE_DEVICES=$(seq -s , 0 $((${SLURM_GPUS_ON_NODE:-4} - 1)))
-fi
 
 resume=""
 if [ -e remd/journal.json ]; then    # a run is there: resume it

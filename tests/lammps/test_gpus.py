@@ -2,26 +2,28 @@
 
 import os
 import re
-import shutil
 import subprocess
 import sys
-from pathlib import Path
+from contextlib import nullcontext
 from types import ModuleType, SimpleNamespace
 
+import numpy as np
 import pytest
 import torch
 
 from lammps_tools import run_lammps
+from quorum_md.base import gpus
 from quorum_md.base.mpi import run_on_all
 from quorum_md.base.native import need_compiler
+from quorum_md.base.run_file import read_gpu_use
 from quorum_md.cli import main
-from quorum_md.errors import LAUNCHED_FROM, QuorumError
+from quorum_md.errors import LAUNCHED_FROM, QuorumError, QuorumWarning
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential
 from quorum_md.models.devices import number_device
 from quorum_md.models.systems import call_model
+from remd_tools import CUNI, THERMOSTATS, box, remd, write_run
 
-GPU_SCRIPT = Path(__file__).parents[2] / "inputs" / "slurm" / "gpu.sh"
 LAUNCHERS = ("MPI_", "OMPI_", "MV2_", "PMI_", "SLURM_")
 # torch on a machine with one GPU, or with the driver of which it says something
 TORCH = """
@@ -108,28 +110,73 @@ def test_a_shell_of_slurm_is_one_process(mpi, monkeypatch):
     assert run_on_all("remd", False, lambda world: 7) == 7
 
 
-def test_the_daemon_of_mps_counts_gpus_from_0(tmp_path):
-    """The job has the GPUs 4 and 5 of its machine."""
-    for name, text in {
-        "nvidia-cuda-mps-control": 'echo "daemon $* $CUDA_VISIBLE_DEVICES $([ $# = 0 ] && cat)"',
-        "mpiexec": 'echo "ranks $CUDA_VISIBLE_DEVICES"; exit 3',
-    }.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
-        (tmp_path / name).chmod(0o755)
-    shutil.copy(GPU_SCRIPT, tmp_path)
-    given = os.environ | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "SLURM_GPUS_ON_NODE": "2"}
-    given |= {"CUDA_VISIBLE_DEVICES": "4,5", "TMPDIR": str(tmp_path)}
+@pytest.mark.parametrize("n_gpus", [2, 3, 4, 8])
+@pytest.mark.parametrize("ranks_per_job", [1, 2, 3, 4, 8])
+def test_the_ranks_of_a_job_and_the_first_ranks_of_the_jobs_fill_all_gpus(
+    monkeypatch, n_gpus, ranks_per_job
+):
+    chosen = []
+    for rank in range(n_gpus * ranks_per_job):
+        monkeypatch.setenv("CUDA_VISIBLE_DEVICES", ",".join(map(str, range(n_gpus))))
+        gpus.choose_gpu(rank, ranks_per_job)
+        chosen.append(int(os.environ["CUDA_VISIBLE_DEVICES"]))
+    jobs = np.reshape(chosen, (n_gpus, ranks_per_job))
+    assert {*jobs[:, 0]} == {*range(n_gpus)}
+    assert {len({*job}) for job in jobs} == {min(n_gpus, ranks_per_job)}
+    assert np.bincount(chosen).tolist() == [ranks_per_job] * n_gpus
 
-    def run():
-        command = ["bash", "gpu.sh"]
-        done = subprocess.run(command, cwd=tmp_path, env=given, capture_output=True, text=True)
-        assert done.returncode == 3, done.stderr
-        return [line.split() for line in done.stdout.splitlines()]
 
-    assert run() == [["ranks", "4,5"]]
-    text = (tmp_path / "gpu.sh").read_text()
-    (tmp_path / "gpu.sh").write_text(text.replace("mps=off", "mps=on "))
-    assert run() == [["daemon", "-d", "4,5"], ["ranks", "0,1"], ["daemon", "0,1", "quit"]]
+@pytest.mark.parametrize(
+    ("name", "text", "use"),
+    [
+        ("in.run", "pair_style eam  # or device cuda:1", (False, False, 4)),
+        ("in.run", "pair_style quorum a.pt device cuda:1", (True, True, 4)),
+        ("members.py", 'members = [MACE(device="cuda:2")]', (True, True, 4)),
+        ("members.py", 'members = [MACE(device="cuda:0")]', (True, False, 4)),
+    ],
+)
+def test_a_gpu_that_a_script_names_stays_visible(tmp_path, name, text, use):
+    (tmp_path / name).write_text(text)
+    (tmp_path / "in.toml").write_text(f'[potential]\nscript = "{name}"\nranks_per_job = 4\n')
+    assert read_gpu_use(str(tmp_path / "in.toml")) == use
+
+
+def test_a_gpu_is_named_by_its_device_if_each_task_calls_its_own_0(monkeypatch):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "0")
+    monkeypatch.setattr(gpus, "_list_nvidia_gpus", lambda: ["3"])
+    assert gpus.name_gpu() == "3"
+
+
+@pytest.mark.parametrize(("visible", "is_warned"), [("2,3", False), ("2", True)])
+def test_the_output_says_which_rank_has_which_gpu(tmp_path, monkeypatch, visible, is_warned):
+    """MPICH starts all ranks in one task of Slurm, which gets only --gpus-per-task."""
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    monkeypatch.setenv("SLURM_GPUS_ON_NODE", "2")
+    script = f"{CUNI}\n{THERMOSTATS['nvt']}\nvariable device index cuda\n"
+    output = remd(write_run(tmp_path, box(), script, exchange={"attempts": 1}), 2)
+    assert ("GPU 2 for rank 0, 1" if is_warned else "GPU 2 for rank 0; GPU 3 for rank 1") in output
+    assert ("2 ranks use only 1 of the 2 GPUs" in output) == is_warned
+
+
+def test_clients_under_one_mpiexec_take_different_gpus(monkeypatch, tmp_path):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "4,5")
+    monkeypatch.setenv("PALS_LOCAL_RANKID", "1")
+    monkeypatch.setenv("PMI_SIZE", "2")
+    words = ["--unix", "none", "--model", "nbmotaw", "--template", str(tmp_path / "missing.xyz")]
+    assert main(["client", *words]) == 2
+    assert os.environ["CUDA_VISIBLE_DEVICES"] == "5"
+
+
+@pytest.mark.parametrize("is_asked", [False, True])
+def test_tf32_stays_off_unless_the_user_asks(monkeypatch, request, tmp_path, is_asked):
+    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
+    request.addfinalizer(lambda: setattr(torch.backends.cuda.matmul, "allow_tf32", False))
+    monkeypatch.setenv("TORCH_ALLOW_TF32_CUBLAS_OVERRIDE", str(int(is_asked)))
+    text = "import torch\ntorch.backends.cuda.matmul.allow_tf32 = True\n"
+    (tmp_path / "members.py").write_text(f"{text}members = ['nbmotaw']\n")
+    with pytest.warns(QuorumWarning, match="runs with TF32") if is_asked else nullcontext():
+        load_potential(tmp_path / "members.py")
+    assert torch.backends.cuda.matmul.allow_tf32 == is_asked
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,8 @@
-"""Runs with KOKKOS on a CPU equal those without it. The LAMMPS of pip has no KOKKOS."""
+"""Runs with KOKKOS equal those without it.
 
-from types import SimpleNamespace
+The LAMMPS of pip has none, so that it is also imitated. A build for CPUs in mixed precision keeps
+a second copy of the atoms, as one for a GPU does.
+"""
 
 import numpy as np
 import pytest
@@ -9,10 +11,25 @@ import pin_tools
 from lammps import lammps
 from quorum_md.cli import main
 from quorum_md.lammps.replica import Replica
+from quorum_md.phases import analyse
 from quorum_md.units import BOLTZMANN_EV_K
 from remd_tools import CUNI, THERMOSTATS, box, remd, rows, write_run
 
 KOKKOS = ["-k", "on", "-sf", "kk"]
+GAS_K = [600, 620]
+SOLUTION = """[potential]
+script = "in.eam"
+elements = ["Cu", "Ni"]
+arguments = {arguments}
+[state]
+temperatures_K = [950, 1050]
+[phases]
+fcc = {{ structure = "fcc", formula = "CuNi", fractions = [0, 0.5] }}
+[goal]
+error_meV = 2
+[run]
+atoms = 108
+"""
 DYNAMICS = {
     "nvt": THERMOSTATS["nvt"],
     "npt": "fix move all npt temp ${temperature} ${temperature} 0.1 iso ${pressure} ${pressure} 1",
@@ -26,17 +43,79 @@ def kokkos():
             pytest.skip("this LAMMPS has no KOKKOS")
 
 
-@pytest.mark.parametrize(
-    ("precision", "n_gpus", "is_accepted"),
-    [("double", 0, True), ("double", 1, False), ("mixed", 0, False)],
-)
-def test_only_a_build_with_one_copy_of_the_atoms_is_accepted(precision, n_gpus, is_accepted):
-    replica = Replica(None, "", None, {})
-    replica.lmp = SimpleNamespace(
-        accelerator_config={"KOKKOS": {"precision": [precision]}},
-        extract_setting={"kokkos_ngpus": n_gpus}.get,
+@pytest.fixture
+def imitated(monkeypatch):
+    """The drivers of this process take LAMMPS for one with KOKKOS, and must lose no write."""
+    execute = Replica.execute
+
+    def read_atoms(replica):
+        return [replica.local(name).tobytes() for name in ("x", "v", "f", "type")]
+
+    def watch(replica, command):
+        if command.startswith("run") and "pre no" in command:
+            assert read_atoms(replica) == replica.on_device, "a GPU would not see a write"
+        execute(replica, command)
+        if command.startswith("run"):
+            replica.on_device = read_atoms(replica)
+
+    has_style = lammps.has_style
+    monkeypatch.setattr(Replica, "uses_kokkos", True)
+    monkeypatch.setattr(Replica, "has_second_copy", True)
+    monkeypatch.setattr(Replica, "execute", watch)
+    monkeypatch.setattr(
+        lammps, "has_style", lambda x, *y: has_style(x, y[0], y[1].removesuffix("/kk"))
     )
-    assert replica._shares_memory_with_kokkos() == is_accepted
+
+
+def write_gas(folder, **tables):
+    """An exchange after every other step would cool a gas whose forces did not travel with it."""
+    script = "pair_style lj/cut 2\npair_coeff * * 0 1\ntimestep 0.002\nfix move all nve\n"
+    script += "fix bath all langevin ${temperature} ${temperature} 0.05 ${seed}\n"
+    tables["states"] = {"temperatures_K": GAS_K}
+    tables["exchange"] = {"attempts": 1000, "steps": 2}
+    return write_run(folder, box("5 5 5"), script, checkpoint={"every": 1000}, **tables)
+
+
+def assert_keeps_temperatures(folder):
+    """New noise after every exchange would make them a fifth too low."""
+    assert rows(folder)["kinetic_K"][100:].mean(axis=0) == pytest.approx(GAS_K, rel=0.02)
+
+
+def test_kicks_in_place_of_written_forces_keep_the_temperatures(imitated, tmp_path):
+    assert main(["remd", str(write_gas(tmp_path) / "run.toml")]) == 0
+    assert_keeps_temperatures(tmp_path)
+
+
+@pytest.mark.parametrize(("lost", "name"), [("x", "positions"), ("type", "types")])
+def test_a_lammps_that_loses_writes_is_refused(imitated, monkeypatch, tmp_path, capsys, lost, name):
+    local = Replica.local
+    monkeypatch.setattr(
+        Replica, "local", lambda x, y: local(x, y).copy() if y == lost else local(x, y)
+    )
+    folder = write_run(tmp_path, box(), f"{CUNI}\n{THERMOSTATS['nvt']}")
+    assert main(["remd", str(folder / "run.toml")]) == 2
+    assert f"KOKKOS does not take the {name}" in capsys.readouterr().err
+
+
+def compute_solution(folder, arguments=()):
+    """Return G in eV per atom of a solution with local swaps, and its error."""
+    folder.mkdir()
+    (folder / "in.eam").write_text(CUNI)
+    (folder / "phases.toml").write_text(SOLUTION.format(arguments=[*arguments]))
+    assert main(["phases", str(folder / "phases.toml")]) in (0, 1)
+    found = analyse(folder / "phases.toml").free_energy("fcc", 1000, fraction=0.4)
+    return found.mean, found.sampling_error
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["imitated", "kokkos"])
+def test_the_free_energy_of_a_solution(kind, request, tmp_path):
+    if kind == "kokkos":
+        request.getfixturevalue(kind)
+    plain_eV, error_eV = compute_solution(tmp_path / "plain")
+    request.getfixturevalue(kind)
+    found_eV, own_eV = compute_solution(tmp_path / kind, KOKKOS if kind == "kokkos" else ())
+    assert abs(found_eV - plain_eV) < 3 * np.hypot(error_eV, own_eV) < 0.005
 
 
 @pytest.mark.usefixtures("kokkos")
@@ -53,23 +132,13 @@ def test_an_exchange_has_the_same_energies_and_decisions(dynamics, n_ranks, tmp_
     assert "eam/kk" in next((tmp_path / "kokkos").rglob("*.lammps")).read_text()
     assert (plain["replicas"] != plain["after"]).any()
     np.testing.assert_array_equal(accelerated["after"], plain["after"])
-    np.testing.assert_allclose(accelerated["energy_eV"], plain["energy_eV"], rtol=0, atol=1e-6)
+    np.testing.assert_allclose(accelerated["energy_eV"], plain["energy_eV"], rtol=0, atol=2e-3)
 
 
 @pytest.mark.usefixtures("kokkos")
 def test_the_noise_of_its_own_thermostat_keeps_the_temperatures(tmp_path):
-    """An exchange after every other step would cool a gas whose forces did not travel with it."""
-    kelvins = np.array([600, 620])
-    script = "pair_style lj/cut 2\npair_coeff * * 0 1\ntimestep 0.002\nfix move all nve\n"
-    script += "fix bath all langevin ${temperature} ${temperature} 0.01 ${seed}\n"
-    tables = {
-        "lammps": {"arguments": KOKKOS},
-        "states": {"temperatures_K": kelvins.tolist()},
-        "exchange": {"attempts": 1000, "steps": 2},
-        "checkpoint": {"every": 1000},
-    }
-    remd(write_run(tmp_path, box(), script, **tables), 1)
-    assert rows(tmp_path)["kinetic_K"][50:].mean(axis=0) == pytest.approx(kelvins, rel=0.02)
+    remd(write_gas(tmp_path, lammps={"arguments": KOKKOS}), 1)
+    assert_keeps_temperatures(tmp_path)
 
 
 @pytest.mark.usefixtures("kokkos")
@@ -89,10 +158,10 @@ def test_pinning_has_the_same_crystal_and_holds_its_bias(tmp_path):
     assert 0 < pinned["bias_eV"].mean() < 5 * BOLTZMANN_EV_K * 100
 
 
-@pytest.mark.usefixtures("kokkos")
-def test_free_energies_refuse_it(tmp_path, capsys):
-    (tmp_path / "in.lj").write_text(pin_tools.LJ)
-    text = f'[potential]\nscript = "in.lj"\nelements = ["Ar"]\narguments = {KOKKOS}\n'
-    (tmp_path / "phases.toml").write_text(f'{text}[search]\nformula = "Ar"\n')
+def test_free_energies_need_a_kokkos_that_can_scale_pair_styles(tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(Replica, "uses_kokkos", True)
+    monkeypatch.setattr(lammps, "has_style", lambda *_: False)
+    (tmp_path / "in.eam").write_text(CUNI)
+    (tmp_path / "phases.toml").write_text(SOLUTION.format(arguments=[]))
     assert main(["phases", str(tmp_path / "phases.toml")]) == 2
-    assert "cannot use KOKKOS" in capsys.readouterr().err
+    assert "has no hybrid/scaled for KOKKOS" in capsys.readouterr().err

@@ -1,7 +1,7 @@
 """The test that KOKKOS computes with the atoms that a driver writes.
 
 On a GPU, or in reduced precision, KOKKOS has a copy of the atoms. A set-up renews it from the
-arrays of the host, but `run … pre no` does not. With KOKKOS, a set-up follows every write.
+arrays of the host, but `run … pre no` does not. There, a set-up follows every write.
 """
 
 from __future__ import annotations

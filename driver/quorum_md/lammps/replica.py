@@ -448,11 +448,12 @@ class Replica:
     def set_noise(self, forces: Array) -> None:
         """Replace the forces (n_local, 3) of a set-up by some that differ in a thermostat's part.
 
-        KOKKOS would not see them. Its velocities get a share c of the difference as a kick, and a
-        set-up follows with new noise. Of the three draws, the two half steps then have 1 + c, −c
-        and 1. That is the variance of twice one draw if c = (√5 − 1)/2.
+        A copy on a GPU would not see them. The velocities then get a share c of the difference as a
+        kick, and a set-up follows with new noise. Of the three draws, the two half steps have
+        1 + c, −c and 1. That is the variance of twice one draw if c = (√5 − 1)/2, up to a part
+        Δt/2τ of it for the damping time τ.
         """
-        if not self.uses_kokkos:
+        if not self.has_second_copy:
             self.local("f")[:] = forces
             return
         if type_masses := self.read_masses_Da():
@@ -579,6 +580,14 @@ class Replica:
     @property
     def uses_kokkos(self) -> bool:
         return bool(self.lmp.extract_setting("kokkos_active") == 1)
+
+    @property
+    def has_second_copy(self) -> bool:
+        """True if KOKKOS computes with other arrays than `local` shows, and needs a set-up."""
+        if not self.uses_kokkos:
+            return False
+        is_double = self.lmp.accelerator_config["KOKKOS"]["precision"] == ["double"]
+        return not is_double or self.lmp.extract_setting("kokkos_ngpus") != 0
 
     def find_members(self) -> None:
         self._vector = self.members.removeprefix("c_")

@@ -230,7 +230,7 @@ class Box(FilledBox):
     def set_types(self, types: Integers) -> None:
         """Give the atoms and their ghosts these types (N,). Forces and lists stay as they are.
 
-        KOKKOS sees them only after a set-up.
+        With `has_second_copy`, a set-up must follow.
         """
         if n_known := int(self.lmp.extract_setting("nall")):
             ids, own = (self.lmp.numpy.extract_atom(key, nelem=n_known) for key in ("id", "type"))

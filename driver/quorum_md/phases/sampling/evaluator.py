@@ -36,7 +36,7 @@ class Evaluator(Box):
         steps = (positions_A[self._places] - own) @ self._inverse
         own += (steps - steps.round()) @ cell_A
         # no fix moves the atoms, so a step is one evaluation, without the cost of a set-up
-        self.do("run 0 post no" if is_new or self.uses_kokkos else "run 1 pre no post no")
+        self.do("run 0 post no" if is_new or self.has_second_copy else "run 1 pre no post no")
         forces, self._places = np.zeros((self.n_atoms, 3)), self.local("id").ravel() - 1
         forces[self._places] = self.local("f") * self.units.energy_eV
         return self.energy_eV(), self.comm.allreduce(forces) if self.comm.size > 1 else forces

@@ -144,11 +144,11 @@ def find_swap_tables(box: Box, types: Integers) -> SwapTables | None:
 def sweep(box: Box, tables: SwapTables, constraint: Constraint, seed: int) -> None:
     """Try to change each atom about once, between two steps of a box."""
     # a set-up gives the new forces, so that the trials are then those of the present positions
-    frame = box.look()[0] if box.uses_kokkos else box.predict_half_step()
+    frame = box.look()[0] if box.has_second_copy else box.predict_half_step()
     if not np.isfinite(frame.scaled).all():  # the next step reports the failure
         return
     types = box.comm.bcast(transmute(tables, frame, constraint, seed)[0])
-    if not box.uses_kokkos:
+    if not box.has_second_copy:
         box.set_types(types)
         return
     with box.keep_bath_forces():
