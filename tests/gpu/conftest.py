@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import torch
 
 from quorum_md.base.gpus import has_gpu
 from quorum_md.base.native import need_compiler
@@ -16,6 +17,8 @@ HERE = Path(__file__).resolve().parent
 @pytest.fixture(scope="session")
 def emulator(tmp_path_factory):
     """The folder of the libraries of emulated_cuda.cpp. This process has them open."""
+    if torch.version.cuda:
+        pytest.skip("the NVRTC of this torch would take the place of the emulated one")
     folder = tmp_path_factory.mktemp("cuda")
     compile_ = [*need_compiler("this test"), "-std=c++17", "-shared", "-fPIC", "-w"]
     nvrtc, driver = folder / "libnvrtc.so.13", folder / "libcuda.so.1"
