@@ -198,6 +198,7 @@ class LammpsStates:
                 potential_commands=potential.text if potential else "",
                 type_masses_Da=self.settings.potential.masses_Da,
                 swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
+                n_planned_steps=file.settings.exchange.attempts * file.settings.exchange.steps,
                 swap_pairs=_find_swap_pairs(commands),
                 pair_commands=commands,
                 scorer=potential.scorer if potential else None,

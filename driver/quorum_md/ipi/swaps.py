@@ -27,8 +27,9 @@ from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
+from ..runs.swaps import LEARNED_UNTIL
 from ..swaps.chain import count_work, log_largest
-from ..swaps.learned import CALL_WORK, Engine, LearnedSwaps
+from ..swaps.learned import CALL_WORK, Engine, LearnedSwaps, plan_learning
 from ..swaps.moves import CanonicalSwap, Move, NeighborSwap, Trial
 from ..units import BOHR_A, HARTREE_EV
 from . import patches
@@ -171,7 +172,9 @@ class LocalLogRatio(FullLogRatio):
         self.models, self._n_beads = models, motion.beads.nbeads
         self._verified, self.trusted = False, True
         self._freeze()
-        self.how = self._energies[0][2].how
+        energies = self._energies[0][2]
+        self.how = energies.how
+        self.is_dear = not (energies.local or energies.frozen.one_hop)  # a trial takes all atoms
 
     def _freeze(self) -> None:
         """Local energies at i-PI's current positions."""
@@ -280,6 +283,7 @@ class SwapChain:
     """
 
     _learned: LearnedSwaps | None = None
+    n_default_learning = 0  # steps, if it has begun to learn by itself
 
     def __init__(
         self,
@@ -313,6 +317,11 @@ class SwapChain:
         seed, index, number = self.key
         key = patches.stream_key(seed, index, 2 * number)
         self._learned = LearnedSwaps(len(self.names), len(kinds), n_steps * self.motion.nxc, key)
+
+    def learn_by_default(self, system: Any, n_steps: int) -> None:
+        """Learn chains in the first steps, although the input does not ask for it."""
+        self.n_default_learning = n_steps
+        self._start_learning(system, n_steps)
 
     def check(self, system: Any) -> None:
         """Raise `QuorumError` for impossible names, numbers of trials, or fixed atoms."""
@@ -495,6 +504,8 @@ class SwapOutput:
                 "elements, and energies of the members for the state after the step\n"
                 f"# {' '.join(names)}\n"
             )
+            if n_steps := max(chain.n_default_learning for chain in chains):
+                header += f"# {LEARNED_UNTIL} {self._resumed_at + n_steps}\n"
             self._file, _ = open_table(self.path, header, self._resumed_at)
         numbers = [f"{n:12d}" for n in row.values()] + [f"{e:23.15e}" for e in members_eV]
         self._file.write(" ".join(numbers) + "\n")
@@ -514,13 +525,15 @@ class SwapRun:
     neighbors_A: float = math.inf  # largest distance between the two atoms of a swap
     energies: Annotated[str, either(ENERGIES)] = "auto"  # "full" never uses local energies
     estimate: FilePath = ""  # a cheaper model, which recognises hopeless trials
-    learn: int = 0  # first steps in which chains of swaps are learned; 0 for single trials
+    # first steps in which chains of swaps are learned; 0 for single trials. By default they are
+    # learned if each trial evaluates the whole system
+    learn: int | None = None
 
     def __post_init__(self) -> None:
         if self.stride is not None:
             at_least("stride", self.stride)
         expect(self.neighbors_A > 0, "neighbors_A", self.neighbors_A, "a length in Å")
-        expect(self.learn >= 0, "learn", self.learn, "a number of steps")
+        expect((self.learn or 0) >= 0, "learn", self.learn, "a number of steps")
         is_possible = not self.learn or self.neighbors_A == math.inf
         expect(is_possible, "learn", self.learn, "0 with neighbors_A, as chains swap any two atoms")
         one_of("energies", self.energies, ENERGIES)
@@ -557,12 +570,15 @@ class SwapRun:
             if self.learn:
                 chain._start_learning(simulation.syslist[chain.key[1]], self.learn)
         self.begin = f"seed {seed}"
+        self._is_new = stored is None
         if stored is not None:
             for chain, state in zip(self._chains, stored, strict=True):
                 now = [*chain.key[1:], list(chain.attempted)]
                 if now != [state["system"], state["number"], list(state["attempted"])]:
                     raise ValueError("other swaps")
                 vars(chain).update({name: state[name] for name in COUNTED})
+                if self.learn is None and (n_steps := state.get("default_learning")):
+                    chain.learn_by_default(simulation.syslist[chain.key[1]], n_steps)
                 learned = state.get("learned")
                 if chain._learned and learned and not chain._learned.restore(learned):
                     raise ValueError("other chains")
@@ -583,11 +599,24 @@ class SwapRun:
             output = SwapOutput(name, stride, system, chains, simulation.step)
             simulation.outputs.append(output)
         methods = dict.fromkeys(self._choose_energies(systems[c.key[1]], c) for c in self._chains)
+        for chain in self._chains:
+            if n_steps := self._plan_learning(chain, simulation.tsteps - simulation.step):
+                chain.learn_by_default(systems[chain.key[1]], n_steps)
+                methods[f"{LEARNED_UNTIL} {simulation.step + n_steps}"] = None
         names = dict.fromkeys(name for chain in self._chains for name in chain.names)
         return (
             f" @quorum: atomswap of {', '.join(names)} in {len(systems)} system"
             f"{'s' if len(systems) > 1 else ''} taken over, {self.begin}; {'; '.join(methods)}"
         )
+
+    def _plan_learning(self, chain: SwapChain, n_steps_left: int) -> int:
+        """Return the steps in which a new chain learns without being asked to, or 0."""
+        is_free = self.learn is None and self.energies == "auto" and self.neighbors_A == math.inf
+        if not (self._is_new and is_free) or (chain.local and not chain.local.is_dear):
+            return 0
+        trials_per_step = float(chain.motion.nxc)
+        n_trials = plan_learning(int(np.count_nonzero(chain.kinds)), trials_per_step * n_steps_left)
+        return n_trials and math.ceil(n_trials / trials_per_step)
 
     def _choose_energies(self, system: Any, chain: SwapChain) -> str:
         """Let a chain use local energies if possible, and return a text with its method."""
@@ -605,5 +634,6 @@ class SwapRun:
             {"system": chain.key[1], "number": chain.key[2]}
             | {name: copy(getattr(chain, name)) for name in COUNTED}
             | ({"learned": chain._learned.state()} if chain._learned else {})
+            | ({"default_learning": chain.n_default_learning} if chain.n_default_learning else {})
             for chain in self._chains
         ]

@@ -106,6 +106,7 @@ class Replica:
     )
     type_masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
     swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
+    n_planned_steps: int = 0  # of all its runs, by which these decide whether to learn chains
     swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
     pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
     member_parts: Members = Members()  # as a probe has found them
@@ -198,6 +199,8 @@ class Replica:
         self.find_members()
         for number, name in enumerate(self.columns):
             self.execute(f"variable quorum_{number} equal {name}")
+        for name in filter(partial(self.lmp.has_id, "fix"), self.swap_fixes):
+            self.execute(f"fix_modify {name} steps {self.n_planned_steps}")
         if self.before_set_up:
             self.before_set_up()
         self.execute("run 0 post no")

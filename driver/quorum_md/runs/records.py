@@ -49,7 +49,7 @@ from .momenta import Momenta
 from .run import Run
 from .sampling import Sampling
 from .steps import DumpSteps, Stages
-from .swaps import SwapHistory, make_history
+from .swaps import SwapHistory, make_history, read_end_of_learning
 
 if TYPE_CHECKING:
     import h5py
@@ -68,6 +68,8 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
     if script.fixes:
         # the record states its temperatures itself
         sampling = replace(describe_sampling(script), states_temperature=True)
+        if Trait.SWAPS in traits_of(script) and not sampling.learned_at:
+            sampling = replace(sampling, learned_at=read_end_of_learning(folder / LOG.format(0)))
         if states[0].pressure_bar is not None:
             scripts = [script, *(_read_script(folder, k) for k in range(1, len(states)))]
             sampling = replace(

@@ -6,8 +6,11 @@ A sum over the elements hides one that never moves, and a sum over the replicas 
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
@@ -15,7 +18,17 @@ import numpy as np
 from ..base.arrays import Array, Integers
 from ..migrations.pickles import Restorable
 
+_HEAD_BYTES = 1 << 20  # of a log, which hold its set-up
 _T = TypeVar("_T")
+LEARNED_UNTIL = "chains are learned until step"  # in the output of swaps that learn by default
+
+
+def read_end_of_learning(path: Path) -> int:
+    """Return the step until which a log or table says that swaps learn by default, or 0."""
+    with suppress(OSError), open(path, "rb") as file:
+        found = re.findall(LEARNED_UNTIL.encode() + rb" (\d{1,18})\b", file.read(_HEAD_BYTES))
+        return max(map(int, found), default=0)
+    return 0
 
 
 class Turnover(NamedTuple):

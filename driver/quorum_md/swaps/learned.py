@@ -40,6 +40,11 @@ class Engine(NamedTuple):
     conclude: Callable[[bool, list[list[int]]], None]
 
 
+def plan_learning(n_sites: int, n_trials: float) -> int:
+    """Return the usual trials of the learning; 0 if a run of `n_trials` is too short for it."""
+    return int(open_order_library().quorum_learned_plan(n_sites, c_double(n_trials)))
+
+
 class LearnedSwaps:
     """Chains of swaps on a surrogate that is fitted during the first `n_learning` trials."""
 

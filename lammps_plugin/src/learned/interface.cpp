@@ -1,4 +1,4 @@
-// The C interface of learned/sampler.h, for quorum_md._learned_swaps.
+// The C interface of learned/sampler.h, for quorum_md.swaps.learned.
 
 #include "common/team.h"
 #include "learned/sampler.h"
@@ -14,6 +14,13 @@ extern "C" {
 Sampler *quorum_learned_open(int n_species, int n_kinds, double n_learning)
 {
   return new Sampler(n_species, n_kinds, n_learning);
+}
+
+// Returns the usual trials of the learning, or 0 if a run of `n_trials` is too short for it.
+int quorum_learned_plan(int n_sites, double n_trials)
+{
+  const double n_learning = count_usual_learning(n_sites);
+  return n_trials >= LEAST_RUN * n_learning ? int(n_learning) : 0;
 }
 
 void quorum_learned_close(Sampler *sampler)

@@ -13,6 +13,7 @@
 #include "learned/regression.h"
 #include "learned/surrogate.h"
 
+#include <algorithm>
 #include <functional>
 #include <string>
 
@@ -20,6 +21,11 @@ namespace quorum::learned {
 
 // Engine::surrogate_cost beside any model but the kernel of the built-in potential
 constexpr double BESIDE_OTHERS = 0.1;
+
+// Trials in which chains are learned unless the user says otherwise. A run that has fewer than
+// LEAST_RUN times as many would lose too much of itself, and keeps plain trials.
+inline double count_usual_learning(double n_sites) { return std::max(2000.0, 25.0 * n_sites); }
+constexpr double LEAST_RUN = 3.0;
 
 // The atoms at fixed positions, and their true energy.
 struct Engine {

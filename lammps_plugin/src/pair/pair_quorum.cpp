@@ -537,6 +537,11 @@ void *PairQuorum::extract(const char *name, int &dimension)
     may_overlap_ = waits && is_alone;
     return &may_overlap_;
   }
+  if (std::strcmp(name, "quorum_has_alarm") == 0 && model_) {
+    dimension = 0;
+    has_alarm_ = lookout_ != nullptr;
+    return &has_alarm_;
+  }
   dimension = 2;
   return std::strcmp(name, "scale") == 0 ? scale_ : nullptr;
 }

@@ -108,6 +108,7 @@ class PairQuorum : public Pair {
   int model_number_ = 0;
   double remote_s_ = 0.0;                 // for extract()
   double may_overlap_ = 0.0;              // likewise: 0 or 1
+  double has_alarm_ = 0.0;                // likewise
   bool uses_torch_module_ = false;        // of `open_another`, which other instances may share
   bool is_ready_ = false;                 // init_style() has seen this model
   int n_members_ = 0;

@@ -186,6 +186,7 @@ void FixSwap::rescale_velocities(const std::vector<int> &new_types)
 void FixSwap::setup(int)
 {
   const auto system = gather();    // sites are counted in the output before the first trials
+  if (may_learn_) learn_by_default(system);
   const int model = pair_->model_number();
   if (std::exchange(compared_model_, model) == model) return;
   auto pair = pair_->totals_eV();
@@ -274,7 +275,7 @@ template <class Visit> void FixSwap::visit_state(const Visit &visit)
 }
 
 // Format 1 begins with the seed. Format 2, for keyword learn, has -2, the length of the learned state
-// and that state before it.
+// and that state before it. Format 3, for learning by default, has -3 and its trials before format 2.
 void FixSwap::write_restart(FILE *file)
 {
   if (comm->me != 0) return;
@@ -285,6 +286,7 @@ void FixSwap::write_restart(FILE *file)
     list.insert(list.begin(), state.begin(), state.end());
     list.insert(list.begin(), {-2.0, double(state.size())});
   }
+  if (n_default_learning_ > 0.0) list.insert(list.begin(), {-3.0, n_default_learning_});
   const int bytes = int(list.size() * sizeof(double));
   fwrite(&bytes, sizeof(int), 1, file);
   fwrite(list.data(), sizeof(double), list.size(), file);
@@ -293,6 +295,12 @@ void FixSwap::write_restart(FILE *file)
 void FixSwap::restart(char *data)
 {
   const auto *list = reinterpret_cast<const double *>(data);
+  const bool may_learn = std::exchange(may_learn_, false);    // a chain continues as it began
+  if (list[0] == -3.0) {
+    if (may_learn && chain_.move == quorum::SwapChain::CANONICAL_SWAP && chain_.pair_weights.empty())
+      learned_.emplace(int(types_.size()), atom->ntypes, n_default_learning_ = list[1]);
+    list += 2;
+  }
   if (list[0] == -2.0) {
     const std::vector<double> state(list + 2, list + 2 + size_t(list[1]));
     refuse(learned_ && !learned_->restore(state), "learn: the restart file has chains of other types, or "

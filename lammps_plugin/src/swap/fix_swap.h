@@ -59,6 +59,7 @@ class FixSwap : public Fix {
   void log_scope();
 
   // swap/fix_swap_learned.cpp
+  void learn_by_default(const quorum::System &system);
   void run_learned(const quorum::System &system, double kT);
   void log_move();
 
@@ -88,7 +89,10 @@ class FixSwap : public Fix {
   quorum::ModelFacts cheaper_facts_;
   std::unique_ptr<quorum::LocalEnergies> energies_, cheaper_;
   quorum::SwapChain chain_;               // energies in LAMMPS units
-  std::optional<quorum::learned::Sampler> learned_;    // with keyword learn
+  std::optional<quorum::learned::Sampler> learned_;    // unless all trials are plain
+  bool may_learn_ = true;                 // neither keyword learn nor a restart file has decided it
+  double n_default_learning_ = 0.0;       // trials, if the fix has begun to learn by itself
+  int64_t n_planned_steps_ = 0;           // of all runs together, by fix_modify
   std::string logged_move_;
 
   // all atoms, in the order of their IDs

@@ -1,10 +1,29 @@
-// Keyword learn of fix quorum/swap: the atoms and energies of LAMMPS for learned/sampler.h.
+// Learned chains of fix quorum/swap: the atoms and energies of LAMMPS for learned/sampler.h.
 
 #include "swap/fix_swap.h"
 
 #include "comm.h"
+#include "update.h"
 
 using namespace LAMMPS_NS;
+
+// Begins to learn if each trial evaluates the whole system, and the run is long enough.
+void FixSwap::learn_by_default(const quorum::System &system)
+{
+  const double n_learning = quorum::learned::count_usual_learning(double(chain_.sites.atom.size()));
+  const int64_t n_steps = std::max<int64_t>(n_planned_steps_, update->laststep - update->ntimestep);
+  if (double(n_steps / nevery) * n_trials_ < quorum::learned::LEAST_RUN * n_learning) return;
+  may_learn_ = false;
+  if (chain_.move != quorum::SwapChain::CANONICAL_SWAP || !chain_.pair_weights.empty()) return;
+  energies_->set_atoms(system);
+  if (energies_->scope() != quorum::LocalEnergies::Scope::WHOLE) return;
+  n_default_learning_ = n_learning;
+  learned_.emplace(int(types_.size()), atom->ntypes, n_learning);
+  const auto n_calls = update->ntimestep / nevery + int64_t(std::ceil(n_learning / n_trials_));
+  if (comm->me == 0)
+    utils::logmesg(lmp, "  fix quorum/swap: chains are learned until step {}; `learn 0` keeps plain swaps\n",
+                   n_calls * nevery);
+}
 
 void FixSwap::run_learned(const quorum::System &system, double kT)
 {

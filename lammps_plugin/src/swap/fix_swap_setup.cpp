@@ -113,6 +113,7 @@ void FixSwap::read_types(int narg, char **arg)
 void FixSwap::read_learning(const char *word)
 {
   const auto n_steps = read_whole("learn", word, 0, MAXSMALLINT);
+  may_learn_ = false;
   learned_.reset();
   if (n_steps > 0) learned_.emplace(int(types_.size()), atom->ntypes, double(n_steps / nevery) * n_trials_);
 }
@@ -239,8 +240,13 @@ void FixSwap::check_rules()
 
 int FixSwap::modify_param(int narg, char **arg)
 {
-  if (std::strcmp(arg[0], "T") != 0) return 0;
-  if (narg < 2) error->all(FLERR, "fix_modify of fix quorum/swap: T has no value");
+  const std::string key = arg[0];
+  if (key != "T" && key != "steps") return 0;
+  if (narg < 2) error->all(FLERR, "fix_modify of fix quorum/swap: {} has no value", key);
+  if (key == "steps") {
+    n_planned_steps_ = read_whole(key, arg[1], 0, int64_t(1) << 53);
+    return 2;
+  }
   read_temperature(arg[1]);
   thermostat_.clear();
   check_rules();

@@ -31,6 +31,7 @@ from ..momenta import FREE
 from ..pool import interleaved
 from ..run import ALLOWED_KT, REPLICA, Run, positive_temperature, rms
 from ..support import Unsupported
+from ..swaps import read_end_of_learning
 from . import files as ipi_files
 from . import outputs
 from .clients import add_findings
@@ -164,6 +165,9 @@ def load_run(
         swaps = read_swaps(inputs, own, Path(properties).parent)
         faults = _find_faults_of_plain_ipi(inputs, own, Path(properties).parent, bool(exchanges))
         sampling = run.sampling.add_unsupported(faults)
+        if own.has_atomswap and not sampling.learned_at:
+            table = Path(properties).parent / inputs.file(inputs.swaps, own).name
+            sampling = replace(sampling, learned_at=read_end_of_learning(table))
         if ours and len(runs) == 1:
             prefixes = dict.fromkeys((ours, *(x.prefix for x in inputs.systems if x.prefix)))
             sampling = replace(sampling, prefixes=tuple(prefixes))

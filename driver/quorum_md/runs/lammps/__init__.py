@@ -179,8 +179,8 @@ def _run_in(
     recorded = tuple(x for part in parts for x in part.displacements)
     sampling = replace(sampling, replica_files=contents.ladders.dumps, displacements=recorded)
     sampling = sampling.add_unsupported(find_changing_colvars(script, Path(log.path).parent))
-    if sampling.learned_at:  # the log says when, also after a restart
-        sampling = replace(sampling, learned_at=max(part.learned_at for part in parts))
+    # the log says when, also after a restart, and for swaps that learn by default
+    sampling = replace(sampling, learned_at=max(part.learned_at for part in parts))
     if committee:  # a rerun has the atoms of the dump
         sampling = replace(sampling, moves_after_energies="")
     run = Run(
