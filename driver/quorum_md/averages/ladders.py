@@ -108,7 +108,7 @@ class Exchange(Counts):
     _counted = ("number", "permutation", "proposed", "accepted", "probability")
 
     def __post_init__(self) -> None:
-        at_least("states to exchange", self.n, 2)
+        at_least("states to exchange", self.n, 1)
         one_of("scheme", self.scheme, SCHEMES)
         check_size(self.n, self.scheme, self.per_attempt)
         self.number = 0

@@ -105,6 +105,7 @@ def run_remd(args: argparse.Namespace) -> int:
     from ..exchange.records import by_replica
     from ..exchange.report import status
     from ..exchange.run import run
+    from ..exchange.surrogate_limits import check_surrogate
 
     if args.plan:
         _plan(args, args.input)
@@ -114,10 +115,15 @@ def run_remd(args: argparse.Namespace) -> int:
     path = args.input[0]
 
     def work(world: Any) -> int:
-        file = check_scripts(read_remd(path))
+        file = check_surrogate(check_scripts(read_remd(path)))
         with contextlib.chdir(file.root):  # paths in scripts are relative to that folder
             with listening(tell):
-                return run(file, world, resume=args.resume, began=began)
+                return run(file, world, resume=args.resume, began=began, learn=learn)
+
+    def learn(*arguments: Any) -> bool:
+        from ..learning.surrogate.ladder import learn_ladder  # only such runs wait for the import
+
+        return learn_ladder(*arguments)
 
     if args.status:
         file = read_remd(path)
@@ -125,7 +131,7 @@ def run_remd(args: argparse.Namespace) -> int:
     elif args.by_replica:
         print(*by_replica(read_remd(path).folder), sep="\n")
     elif args.check:
-        file = check_scripts(read_remd(path))
+        file = check_surrogate(check_scripts(read_remd(path)))
         settings = file.settings
         loaded = try_states(file)
         kelvins, attempts = settings.states.temperatures_K, settings.exchange.attempts

@@ -79,7 +79,6 @@ class States:
             ladder = geometric(min(ends_K), max(ends_K), self.n)
             object.__setattr__(self, "temperatures_K", tuple(ladder.tolist()))
         kelvins, n = self.temperatures_K, len(self.temperatures_K)
-        expect(n >= 2, "temperatures_K", n, "two or more states to exchange")
         positive = all(0 < kelvin < math.inf for kelvin in kelvins)
         expect(positive, "temperatures_K", kelvins, "temperatures above 0 K")
         for name, values in {"pressure_GPa": self.pressures_GPa, **self.variables}.items():
@@ -134,14 +133,21 @@ class _PotentialTable:
     # whose frames the model scores. Results are those of the committee in each case
     driven_by: DrivenBy = "mean"
     device: str = "cpu"  # where the model runs: cpu, cuda, cuda:1, …
+    # a cheap fit makes the steps and swaps, and one evaluation of the potential accepts many
+    surrogate: bool = False
 
     def __post_init__(self) -> None:
         if self.is_given:
-            PotentialTable(**vars(self))  # this checks the keys
+            self.make_table()  # this checks the keys
+
+    def make_table(self, elements: tuple[str, ...] = ()) -> PotentialTable:
+        keys = {key: value for key, value in vars(self).items() if key != "surrogate"}
+        return PotentialTable(**keys, elements=elements)
 
     @property
     def is_given(self) -> bool:
-        return any(getattr(self, key.name) != key.default for key in fields(self))
+        keys = (key for key in fields(self) if key.name != "surrogate")
+        return any(getattr(self, key.name) != key.default for key in keys)
 
 
 @dataclass(frozen=True)
@@ -149,15 +155,17 @@ class Exchanges:
     """How often states exchange their configurations, and how."""
 
     attempts: int  # number of exchange attempts of the whole run, restarts included
-    steps: int  # time steps before each attempt
+    # time steps before each attempt; with a surrogate, they are chosen if this key is left out
+    steps: int = field(default=0, kw_only=True)
     seed: int  # seed of all random numbers
     # which states exchange; or random_neighbors, all_pairs, gibbs
     scheme: Annotated[str, either(SCHEMES)] = "neighbors"
     per_attempt: int = 1  # how often the scheme is applied in one attempt
 
     def __post_init__(self) -> None:
-        for name in ("attempts", "steps", "per_attempt"):
+        for name in ("attempts", "per_attempt"):
             at_least(name, getattr(self, name))
+        at_least("steps", self.steps, 0)
         at_least("seed", self.seed, 0)
         one_of("scheme", self.scheme, SCHEMES)
 
@@ -215,6 +223,11 @@ class RemdInput:
 
     def __post_init__(self) -> None:
         n = len(self.states.temperatures_K)
+        if n < 2 and not self.potential.surrogate:
+            fact = f"got {n}, expected two or more states to exchange"
+            raise QuorumError(f"[state]: temperatures_K: {fact}, or `surrogate = true`")
+        if not (self.exchange.steps or self.potential.surrogate):
+            raise QuorumError("[exchange]: steps: is missing or 0, expected 1 or more; add it")
         check_size(n, self.exchange.scheme, self.exchange.per_attempt)
 
 
@@ -333,7 +346,7 @@ def potential_of(file: RemdFile) -> ForceField | None:
     if len(set(elements)) < len(elements) and (own.model or own.masses_Da):
         advice = "for several types of one element give the pair style and masses in a script"
         raise file.error("lammps", Problem("has an element twice", advice, "elements"))
-    table = PotentialTable(**vars(own), elements=elements)
+    table = own.make_table(elements)
     if own.masses_Da:
         table = with_elements(file, table, elements)
     lines = script_lines(file, "structure")

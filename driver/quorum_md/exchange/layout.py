@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -32,6 +32,8 @@ from .input import VARIABLES, RemdFile, list_before_box, members_of, potential_o
 from .probe import StateProbes
 from .records import read_header
 from .rehearsal import Judgement, judge, observe, rehearse
+
+_Moved = TypeVar("_Moved")  # a configuration, alone or with what is known of it
 
 
 class Layout:
@@ -72,8 +74,8 @@ class Layout:
         self.owner = np.repeat(np.arange(n_groups), [len(part) for part in parts])
 
     def move(
-        self, sources: npt.NDArray[np.int64], here: Mapping[int, Configuration]
-    ) -> dict[int, Configuration]:
+        self, sources: npt.NDArray[np.int64], here: Mapping[int, _Moved]
+    ) -> dict[int, _Moved]:
         """Send configurations between states, within this group and to other groups.
 
         Args:
@@ -83,8 +85,8 @@ class Layout:
         Returns:
             Configurations that arrive in this group's states, by the number of the state.
         """
-        arrived: dict[int, Configuration] = {}
-        leaving: list[dict[int, Configuration]] = [{} for _ in range(self.owner[-1] + 1)]
+        arrived: dict[int, _Moved] = {}
+        leaving: list[dict[int, _Moved]] = [{} for _ in range(self.owner[-1] + 1)]
         for target, source in enumerate(sources.tolist()):
             if source != target and self.owner[source] == self.number:
                 stays = self.owner[target] == self.number
@@ -158,6 +160,9 @@ class LammpsStates:
     Every method must be called on all ranks of the job.
     """
 
+    OWN_COLUMNS: tuple[str, ...] = ()  # that samples have after those of [output]
+    N_FILES = 2  # that `save` writes for each state
+
     def __init__(self, file: RemdFile, world: Any) -> None:
         self.file, self.world, self.settings = file, world, file.settings
         self.states, lammps = file.settings.states, file.settings.lammps
@@ -206,6 +211,15 @@ class LammpsStates:
                 before_structure=before_structure,
             )
         self._watches = [ScriptWatch(replica) for replica in self.replicas.values()]
+
+    @property
+    def n_steps(self) -> int:
+        """The steps between two attempts."""
+        return self.settings.exchange.steps
+
+    def get_configuration(self, s: int) -> Configuration:
+        """Return the configuration of a state of this rank, after `advance`."""
+        return self.replicas[s].configuration()
 
     def begin(self, folder: Path) -> None:
         """Run the script `structure` in all states, and write the first checkpoint."""
@@ -312,7 +326,7 @@ class LammpsStates:
         for replica in self.replicas.values():
             replica.close()
 
-    def _for_each(self, states: Iterable[int], work: Callable[[int], None]) -> None:
+    def for_each(self, states: Iterable[int], work: Callable[[int], None]) -> None:
         """Do work for states of this rank: side by side if they wait for a GPU, else in turn."""
         if self._pool is None:
             for s in states:
@@ -327,7 +341,7 @@ class LammpsStates:
 
     def advance(self, steps: int) -> list[Sample]:
         """Run some steps of dynamics in all states, and return a sample of each."""
-        self._for_each(self.replicas, lambda s: self.replicas[s].advance(steps))
+        self.for_each(self.replicas, lambda s: self.replicas[s].advance(steps))
         return self._everywhere(Replica.sample)
 
     def cross_energies(
@@ -354,7 +368,7 @@ class LammpsStates:
             sources = (targets - shift) % n
             sources = np.where(needed[sources, targets], sources, targets)
             visitors = self.layout.move(sources, displaced)
-            self._for_each(visitors, partial(self._show_visitor, visitors))
+            self.for_each(visitors, partial(self._show_visitor, visitors))
             for s in visitors:
                 energies[sources[s], s] = self.replicas[s].energy_eV(forbidden=True)
         return np.fmax.reduce(self.world.allgather(energies)), displaced
@@ -400,10 +414,14 @@ class LammpsStates:
                     "jumps when an atom is wrapped into the box",
                 )
 
-        self._for_each(displaced or changed, take_over)
+        self.for_each(displaced or changed, take_over)
 
     def _everywhere(self, ask: Callable[[Replica], Any]) -> list[Any]:
         """Answers of the instances of all states, in the order of the states, on all ranks."""
-        own = [ask(self.replicas[s]) for s in self.layout.own]
-        parts = self.layout.roots.allgather(own) if self.layout.is_root else None
+        return self.gather({s: ask(replica) for s, replica in self.replicas.items()})
+
+    def gather(self, own: Mapping[int, Any]) -> list[Any]:
+        """Return the values of all states in their order, from those of each rank by state."""
+        values = [own[s] for s in self.layout.own]
+        parts = self.layout.roots.allgather(values) if self.layout.is_root else None
         return [answer for part in self.layout.group.bcast(parts) for answer in part]

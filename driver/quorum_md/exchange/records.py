@@ -33,6 +33,7 @@ from ..errors import QuorumError
 from ..runs.bias_actions import add_biases
 from ..runs.columns import ColumnRoles
 from ..runs.departures import Departure, of_looks, up_to
+from ..runs.proposals import ACCEPTED
 from ..runs.records import (
     LOG,
     SWAPS_PER_ATOM,
@@ -369,7 +370,7 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
     rounded &= np.abs(difference).max() <= 1e-6 * np.abs(driving).max()
     mean = header.n_members and not header.parameters and rounded
     biases = filter(None, header.driven_by.partition(" ")[2].split(", "))
-    counters = tuple(name for name in header.columns if name.startswith(SWAPS_PER_ATOM))
+    counters = tuple(name for name in header.columns if name.startswith((SWAPS_PER_ATOM, ACCEPTED)))
     return Run(
         Table(
             (str(path),),

@@ -36,6 +36,7 @@ from ..runs.lammps.fix_styles import Role
 from ..runs.lammps.script import ON, Fix, Script
 from .input import RemdFile
 from .probe import is_on_all_ranks
+from .surrogate_limits import judge_fixes
 
 # --------------------------------------------------------------------------------------------------
 # Compare the thermostats, barostats and moves that LAMMPS has been given with their states.
@@ -291,6 +292,8 @@ def judge(file: RemdFile, observations: Mapping[int, Observation], is_new: bool)
         reasons += [*judge_ensemble(x.script, x.system.label, *conditions), *x.at_checkpoint]
         if reasons:
             break
+    if file.settings.potential.surrogate:
+        reasons += (y for x in observations.values() for y in judge_fixes(x.script))
     reasons += judge_seeds([x.script for x in observations.values()])
     systems = [x.system for x in observations.values()]
     charges = {x.charges_e.tobytes() for x in systems if x.charges_e is not None}

@@ -39,7 +39,9 @@ from ..runs.records import SWAPS_PER_ATOM
 from . import records
 from .input import RemdFile, biases_of, files_of, script_identity
 from .layout import LammpsStates, describe_crash
+from .proposals import ProposingStates
 from .rehearsal import Judgement, describe_repetition
+from .surrogate_plan import has_plan, read_plan
 from .windows import StateBiases
 
 
@@ -85,6 +87,8 @@ def _masses_for(path: Path, elements: Sequence[str], facts: SystemFacts) -> Sequ
 #     checkpoints/000100/            after attempt 100
 #         state-000.restart          LAMMPS: atoms, thermostats, barostats, fix quorum/swap
 #         state-000.forces           forces of the last step, in the order of the atom IDs
+#         surrogate-000.restart      with a surrogate: its learned chains of swaps,
+#         surrogate-000.json         the sizes of its moves, and its counts
 #         manifest.json              exchanges, doubts, sizes of growing files, SHA-256 of each file
 #
 # A checkpoint is written under another name, and renamed when every file is on the disk.
@@ -178,7 +182,11 @@ _SAME_VOLUME = 1e-9  # largest relative difference between volumes that count as
 _GROWTH = 1.25
 
 
-def run(file: RemdFile, world: Any, *, resume: bool, began: float) -> int:
+# Fits the surrogate of built states, and finishes their `plan`; False if it is stopped before that
+Learn = Callable[[ProposingStates, files.Stop], bool]
+
+
+def run(file: RemdFile, world: Any, *, resume: bool, began: float, learn: Learn) -> int:
     """Run a replica exchange on all ranks of an MPI communicator.
 
     Args:
@@ -192,7 +200,7 @@ def run(file: RemdFile, world: Any, *, resume: bool, began: float) -> int:
         QuorumError: on one rank or several. The caller must end the others (MPI_Abort).
     """
     stop = files.Stop(duration_s("time_limit", file.settings.checkpoint.time_limit), began)
-    this_run = _Run(file, world)
+    this_run = _Run(file, world, learn)
     try:
         with stop, crash_as_error(describe_crash(f"{file.path}: set-up or exchange")):
             return this_run.go(resume, stop)
@@ -201,11 +209,13 @@ def run(file: RemdFile, world: Any, *, resume: bool, began: float) -> int:
 
 
 class _Run:
-    def __init__(self, file: RemdFile, world: Any) -> None:
+    def __init__(self, file: RemdFile, world: Any, learn: Learn) -> None:
         self.file = file
+        self._learn = learn
         self.world = world
         self.settings, self.folder, self.root = file.settings, file.folder, world.rank == 0
-        self.states = LammpsStates(file, world)
+        has_surrogate = self.settings.potential.surrogate
+        self.states = (ProposingStates if has_surrogate else LammpsStates)(file, world)
         n, exchange = len(self.settings.states.temperatures_K), self.settings.exchange
         self.exchange = Exchange(n, exchange.seed, exchange.scheme, exchange.per_attempt)
         self.mixing = Mixing(n)
@@ -244,6 +254,8 @@ class _Run:
             if self.root:
                 self._report(last=True)
             return 0
+        if isinstance(self.states, ProposingStates):
+            self.states.plan = self.world.bcast(read_plan(self.file, self.attempt) if self.root else None)
         facts = self._build()
         self._n_atoms = sum(facts.atoms_of_type)
         if self.root:
@@ -252,6 +264,11 @@ class _Run:
                 logger.info(line)
         if self.root and self.attempt == 0:
             self._warn_of_gaps(self._n_atoms)
+        if isinstance(self.states, ProposingStates) and not self.states.plan.is_finished:
+            if not self._learn(self.states, stop):
+                self._tell_to_resume()
+                return files.STOPPED
+            self._build()
         self._open_files(facts, sizes)
         slowest_s = slowest_checkpoint_s = 0.0
         with progress(last, self.file.path, "attempts", self.attempt, not self.root) as bar:
@@ -314,15 +331,15 @@ class _Run:
             )
 
     def _attempt(self) -> None:
-        samples = self.states.advance(self.settings.exchange.steps)
+        samples = self.states.advance(self.states.n_steps)
         self.attempt += 1
         every = self.settings.output.trajectory
         if every and self.attempt % every == 0:
             replicas = self.world.bcast(self.exchange.permutation)
             elements = self.settings.lammps.elements
-            for s, replica in self.states.replicas.items():
+            for s in self.states.replicas:
                 about = {"attempt": self.attempt, "state": s, "replica": replicas[s]}
-                configuration = replica.configuration()
+                configuration = self.states.get_configuration(s)
                 if s in self.frames:
                     text = frame_text(configuration, samples[s], elements, about, self._masses[s])
                     self.frames[s].append(text)
@@ -395,7 +412,7 @@ class _Run:
             logs.mkdir(parents=True, exist_ok=True)
         self._lock = files.lock(self.folder / "lock")
         # a start that failed before the first attempt does not count as a run
-        if not resume and any(self.checkpoints.found()):
+        if not resume and (any(self.checkpoints.found()) or has_plan(self.folder)):
             advice = "continue it with --resume, or remove it"
             raise QuorumError(f"{self.folder}: has a run already; {advice}")
 
@@ -417,8 +434,8 @@ class _Run:
                 states.temperatures_K,
                 states.pressures_GPa,
                 facts.n_members,
-                (*self.settings.output.columns, *self.swapping),
-                exchange.steps,
+                (*self.settings.output.columns, *self.states.OWN_COLUMNS, *self.swapping),
+                self.states.n_steps,
                 facts.timestep_fs,
                 exchange.seed,
                 exchange.scheme,
@@ -486,7 +503,7 @@ class _Run:
                 "scripts": self.identity,
                 "judgement": self._judgement and self._judgement.as_json(),
             }
-            n_files = (2 if self.attempt else 1) * self.exchange.n
+            n_files = (self.states.N_FILES if self.attempt else 1) * self.exchange.n
             self.checkpoints.finish(self.attempt, content, n_files)
         self.world.Barrier()
 
@@ -516,4 +533,8 @@ class _Run:
         end = ", the last" if self.attempt == of else ""
         logger.info(f"attempt {self.attempt} of {of}{end}: checkpoint")
         if last and not end:
+            self._tell_to_resume()
+
+    def _tell_to_resume(self) -> None:
+        if self.root:
             logger.info(f"stopped; resume with `quorum remd {self.file.path} --resume`")

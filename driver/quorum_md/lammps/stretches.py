@@ -1,0 +1,269 @@
+"""Reversible stretches of Monte Carlo on a cheap potential, as proposals for an expensive one.
+
+A stretch is some cycles. A cycle makes these moves once, in a random order:
+
+- `CYCLE_STEPS` steps from new momenta, accepted by the total energy (hybrid Monte Carlo);
+- the trials of one set of swapping atoms, by `fix quorum/swap` with learned chains;
+- a change of one free component of the cell.
+
+Each move obeys detailed balance, and each order is as likely as its reverse. So a stretch obeys
+detailed balance too, at any time step. Masses do not matter to it, and are all equal.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+from numpy.random import Generator
+
+from ..averages.exchange_condition import EDGES, TILTS, LoadedSystem
+from ..base.arrays import Array, Integers
+from ..base.files import Format, write_json
+from ..base.run_file import from_table
+from ..errors import QuorumError
+from ..units import EV_A3_GPA, thermal_energy_eV
+from .loaded_system import convert_box
+from .replica import MORE, TYPE, Configuration, Replica, V, X
+from .scripts import path_word
+
+CYCLE_STEPS = 10
+LEARNING_CYCLES = 100  # in which swaps learn their chains
+_FORMAT = Format("quorum-md stretches", 1)
+_SWAP_STEP = 1000  # the swaps of set k act at this step + k, which no dynamics reaches
+_WANTED_OF_STEPS, _WANTED_OF_CELL = 0.8, 0.45  # acceptances
+_ADAPTATION = 0.3  # change of ln(size of a move) for a miss of its acceptance by 1
+_MASS_DA = 100.0
+
+
+@dataclass
+class StretchState:
+    """The sizes of the moves, which adapt only before a run, and its counts."""
+
+    timestep_ps: float = 0.004
+    # standard deviation of each move of the cell: in ln(edge), or in tilt over edge
+    strains: dict[str, float] = field(default_factory=dict)
+    n_accepted: int = 0  # stretches that the expensive potential has accepted
+    n_changed: tuple[int, ...] = ()  # sites that have lost each type in these
+
+    def count(self, lost_types: Integers) -> None:
+        """Count an accepted stretch, by the former types of the sites that it has changed."""
+        self.n_accepted += 1
+        counts = np.bincount(lost_types - 1, minlength=len(self.n_changed))
+        self.n_changed = tuple((counts + self.n_changed).tolist())
+
+
+class Stretches:
+    """The moves that the script of a state allows, in a LAMMPS instance with another potential.
+
+    All ranks of the instance call every method, with generators in the same state.
+
+    Args:
+        replica: a closed instance, with the pressure of the state.
+        system: the held coordinates, the swaps and the free components of the cell.
+
+    Attributes:
+        configuration, energy_eV: the end of the last move, and its energy by this potential.
+    """
+
+    def __init__(self, replica: Replica, system: LoadedSystem, temperature_K: float) -> None:
+        self.replica = replica
+        self.system = system
+        self.temperature_K = temperature_K
+        motion = system.cell_motion
+        single = [x for x in (*EDGES, *TILTS) if x in motion.free and x not in motion.coupled]
+        # the components that change together, as ("x", "y", "z") or ("xy",)
+        self._cell_moves = [(x,) for x in single] + [(*motion.coupled,)] * bool(motion.coupled)
+        self._kT_eV = thermal_energy_eV(temperature_K)
+        self.state = StretchState()
+        self._is_adapting = False
+
+    def start(self, potential: str, start: Configuration, n_types: int, seed: int) -> None:
+        """Open the instance with the commands of a potential; its swaps begin to learn."""
+        self._reopen = partial(self._create, potential, start, n_types, seed)
+        self._reopen()
+        strain = 0.02 / math.sqrt(len(start.rows))
+        strains = {" ".join(x): strain for x in self._cell_moves}
+        self.state = StretchState(strains=strains, n_changed=(0,) * n_types)
+        self.move_to(start)
+
+    def save(self, restart: Path) -> None:
+        """Write a restart file, and `state` beside it. `resume` must follow."""
+        self.replica.save(restart)
+        if self.replica.comm.rank == 0:
+            write_json(restart.with_suffix(".json"), _FORMAT.stamped(asdict(self.state)))
+
+    def resume(self, potential: str, restart: Path, seed: int) -> None:
+        """Open the instance from the files of `save`, with the same potential and seed."""
+        self._reopen = partial(self._read, potential, restart, seed)
+        self._reopen()
+        path = restart.with_suffix(".json")
+        content = _FORMAT.read(path, "put it back from a copy")
+        self.state = from_table(str(path), StretchState, content)
+        self.move_to(self.replica.configuration())
+
+    def move_to(self, configuration: Configuration) -> None:
+        """Take over a configuration, and evaluate it."""
+        self.configuration = Configuration(configuration.rows[:, :MORE].copy(), configuration.box)
+        self.replica.place(self.configuration, 0.0, forces=False)
+        self.energy_eV = self.replica.energy_eV()
+
+    def run(self, n_cycles: int, rng: Generator, *, adapts: bool = False) -> None:
+        """Make a stretch. It is reversible unless it `adapts`, or swaps are still learning."""
+        self._is_adapting = adapts
+        moves: list[Callable[[Generator], None]] = [self._try_steps]
+        moves += [partial(self._swap, k) for k in range(len(self.system.swaps))]
+        moves += [partial(self._try_cell, components) for components in self._cell_moves]
+        for _ in range(n_cycles):
+            for k in rng.permutation(len(moves)):
+                moves[k](rng)
+
+    def cool_swaps(self, factor: float) -> None:
+        """Let swaps be made at this factor on the temperature; 1 gives the ensemble again."""
+        for k in range(len(self.system.swaps)):
+            self.replica.execute(f"fix_modify swaps{k} T {factor * self.temperature_K!r}")
+
+    def _create(self, potential: str, start: Configuration, n_types: int, seed: int) -> None:
+        replica, box, n_atoms = self.replica, start.box, len(start.rows)
+        replica.open()
+        bounds = " ".join(map(repr, box[[0, 3, 1, 4, 2, 5]].tolist()))
+        region = f"block {bounds}"
+        if box[6:].any() or self.system.cell_motion.free & {*TILTS}:
+            region = f"prism {bounds} {' '.join(map(repr, box[6:].tolist()))}"
+        for command in ("units metal", f"region box {region}", f"create_box {n_types} box"):
+            replica.execute(command)
+        replica.execute(f"mass * {_MASS_DA}")
+        types = start.rows[:, TYPE].astype(int).tolist()
+        ids = [*range(1, n_atoms + 1)]
+        replica.lmp.create_atoms(n_atoms, ids, types, start.rows[:, X].ravel().tolist())
+        groups = {f"held{axis}": held for axis, held in enumerate(self.system.held.T)}
+        groups |= {f"sites{k}": swaps.atoms for k, swaps in enumerate(self.system.swaps)}
+        for name, is_member in groups.items():
+            members = " ".join(map(str, np.flatnonzero(is_member) + 1))
+            replica.execute(f"group {name} id {members}" if members else f"group {name} empty")
+        self._add_moves(potential, seed)
+
+    def _read(self, potential: str, restart: Path, seed: int) -> None:
+        self.replica.open()
+        self.replica.execute(f"read_restart {path_word(restart)}")
+        self._add_moves(potential, seed)
+
+    def _add_moves(self, potential: str, seed: int) -> None:
+        replica = self.replica
+        commands = ["neighbor 1.0 bin", "neigh_modify every 1 delay 0", "fix steps all nve"]
+        for axis in np.flatnonzero(self.system.held.any(axis=0)):
+            forces = " ".join("0" if k == axis else "NULL" for k in range(3))
+            commands.append(f"fix hold{axis} held{axis} setforce {forces}")
+        for k, swaps in enumerate(self.system.swaps):
+            step = _SWAP_STEP + k
+            n_trials = 16 + np.count_nonzero(swaps.atoms) // 2  # one round of learned chains
+            types = " ".join(name.removeprefix("type ") for name in swaps.species)
+            commands.append(
+                f"fix swaps{k} sites{k} quorum/swap {step} {n_trials} {seed + k} "
+                f"{self.temperature_K!r} types {types} learn {LEARNING_CYCLES * step}"
+            )
+        commands += ["thermo_style custom step pe", "run 0 post no", "log none"]
+        replica.run_text("\n".join([potential, *commands]))
+        replica.check("the surrogate")
+        replica.sort_ids()
+
+    def _try_steps(self, rng: Generator) -> None:
+        replica = self.replica
+        per_kinetic_eV = 0.5 * _MASS_DA * replica.lmp.extract_global("mvv2e")
+        rows = self.configuration.rows
+        masses = np.full(len(rows), 2 * per_kinetic_eV)
+        rows[:, V] = draw_velocities(masses, self._kT_eV, self.system.held, rng)
+        before_eV = self.energy_eV + per_kinetic_eV * np.sum(rows[:, V] ** 2)
+        replica.local("v")[:] = rows[replica.local("id").ravel() - 1, V]
+        # a fixed length would bring some vibrations back to their start
+        timestep_ps = self.state.timestep_ps * rng.uniform(0.7, 1.0)
+        try:
+            trial, energy_eV = self._advance(0, CYCLE_STEPS, timestep_ps)
+            gain_eV = energy_eV + per_kinetic_eV * np.sum(trial.rows[:, V] ** 2) - before_eV
+        except QuorumError:  # the steps have blown up
+            if replica.comm.size > 1:
+                raise
+            self._reopen()
+            trial, energy_eV, gain_eV = self.configuration, math.inf, math.inf
+        chance = self._conclude(trial, energy_eV, -gain_eV / self._kT_eV, rng)
+        if self._is_adapting:
+            self.state.timestep_ps *= math.exp(_ADAPTATION * (chance - _WANTED_OF_STEPS))
+
+    def _swap(self, number: int, _: Generator) -> None:
+        """Make the trials of a set of atoms, in a step in which no time passes."""
+        self.configuration, self.energy_eV = self._advance(_SWAP_STEP + number - 1, 1, 0.0)
+
+    def _advance(self, first: int, n_steps: int, timestep_ps: float) -> tuple[Configuration, float]:
+        replica = self.replica
+        replica.execute(f"reset_timestep {first}")
+        replica.execute(f"timestep {timestep_ps!r}")
+        replica.execute(f"run {n_steps} post no")
+        return replica.configuration(), replica.energy_eV()
+
+    def _try_cell(self, components: Sequence[str], rng: Generator) -> None:
+        """Try a step in the logarithm of some edges, or in a tilt, at fixed scaled positions."""
+        name = " ".join(components)
+        strain = self.state.strains[name] * rng.standard_normal()
+        before_A = convert_box(self.configuration.box)
+        after_A = before_A.copy()
+        log_jacobian = 0.0
+        for edge in (x for x in components if x in EDGES):
+            after_A[EDGES[edge]] *= math.exp(strain)
+            log_jacobian += strain * (np.count_nonzero(~self.system.held[:, EDGES[edge][0]]) + 1)
+        for tilt, place in TILTS.items():
+            motion = self.system.cell_motion
+            if tilt in components:
+                after_A[place] += strain * before_A[place[1], place[1]]
+            elif tilt not in motion.free and motion.scaled_with.get(tilt) in components:
+                after_A[place] *= math.exp(strain)
+        trial = deform(self.configuration, after_A)
+        self.replica.place(trial, 0.0, forces=False)
+        energy_eV = self.replica.energy_eV()
+        growth_A3 = after_A.diagonal().prod() - before_A.diagonal().prod()
+        work_eV = (self.replica.pressure_GPa or 0.0) / EV_A3_GPA * growth_A3
+        log_chance = log_jacobian - (energy_eV - self.energy_eV + work_eV) / self._kT_eV
+        chance = self._conclude(trial, energy_eV, log_chance, rng)
+        if self._is_adapting:
+            self.state.strains[name] *= math.exp(_ADAPTATION * (chance - _WANTED_OF_CELL))
+
+    def _conclude(
+        self, trial: Configuration, energy_eV: float, log_chance: float, rng: Generator
+    ) -> float:
+        """Keep the trial that LAMMPS has, or go back. Returns the probability of keeping it."""
+        chance = find_chance(log_chance)
+        if rng.random() < chance:
+            self.configuration, self.energy_eV = trial, energy_eV
+        else:
+            self.replica.put(self.configuration, 0.0)
+        return chance
+
+
+def find_chance(log_ratio: float) -> float:
+    """Return the probability of acceptance by Metropolis's rule; 0 for a ratio that is NaN."""
+    return 0.0 if math.isnan(log_ratio) else math.exp(min(0.0, log_ratio))
+
+
+def draw_velocities(masses: Array, kT: float, held: Array, rng: Generator) -> Array:
+    """Return (N, 3) velocities by Maxwell, without total momentum along axes that nothing holds.
+
+    Args:
+        masses: (N,) in a unit in which m v²/2 is an energy in the unit of `kT`.
+        held: (N, 3) True for the coordinates that rest.
+    """
+    velocities = rng.standard_normal(held.shape) * np.sqrt(kT / masses)[:, None]
+    drift = masses @ velocities / masses.sum()
+    return np.where(held, 0.0, velocities - drift * ~held.any(axis=0))
+
+
+def deform(configuration: Configuration, cell_A: Array) -> Configuration:
+    """Return the same scaled positions in another cell (3, 3), whose columns are its vectors."""
+    corner_A = configuration.box[:3]
+    gradient = cell_A @ np.linalg.inv(convert_box(configuration.box))
+    rows = configuration.rows.copy()
+    rows[:, X] = corner_A + (rows[:, X] - corner_A) @ gradient.T
+    tilts_A = cell_A[np.triu_indices(3, 1)]
+    return Configuration(rows, np.array([*corner_A, *corner_A + cell_A.diagonal(), *tilts_A]))
