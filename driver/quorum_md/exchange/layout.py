@@ -73,9 +73,7 @@ class Layout:
         # (S,) group of each state
         self.owner = np.repeat(np.arange(n_groups), [len(part) for part in parts])
 
-    def move(
-        self, sources: npt.NDArray[np.int64], here: Mapping[int, _Moved]
-    ) -> dict[int, _Moved]:
+    def move(self, sources: npt.NDArray[np.int64], here: Mapping[int, _Moved]) -> dict[int, _Moved]:
         """Send configurations between states, within this group and to other groups.
 
         Args:

@@ -255,7 +255,8 @@ class _Run:
                 self._report(last=True)
             return 0
         if isinstance(self.states, ProposingStates):
-            self.states.plan = self.world.bcast(read_plan(self.file, self.attempt) if self.root else None)
+            plan_of_root = read_plan(self.file, self.attempt) if self.root else None
+            self.states.plan = self.world.bcast(plan_of_root)
         facts = self._build()
         self._n_atoms = sum(facts.atoms_of_type)
         if self.root:

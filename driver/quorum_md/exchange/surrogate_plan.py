@@ -15,6 +15,7 @@ from ..base.run_file import from_table
 from .input import RemdFile
 
 STRETCHES = "surrogate-{:03d}.restart"  # of a state
+MODEL = "model.pt"  # of a round
 _PLAN = Path("surrogate", "plan.json")
 _FORMAT = Format("quorum-md ladder surrogate", 1)
 _ADVICE = "put it back from a copy, or start anew in another folder"
@@ -42,7 +43,7 @@ class SurrogatePlan:
         return folder / _PLAN.parent / f"round-{self.n_fitted + n_ahead:02d}"
 
     def locate_model(self, folder: Path) -> Path:
-        return self.locate_round(folder) / "model.pt"
+        return self.locate_round(folder) / MODEL
 
     def write(self, folder: Path) -> None:
         write_json(folder / _PLAN, _FORMAT.stamped(asdict(self)))

@@ -43,7 +43,9 @@ class StateBiases:
         }
         are_printed = differing <= {*file.settings.output.columns}
         self.are_windows = bool(states.variables and differing) and are_printed and len(rests) == 1
-        self._every = math.ceil(_STEPS_PER_ENERGY * (n_states - 1) / (file.settings.exchange.steps or 1))
+        self._every = math.ceil(
+            _STEPS_PER_ENERGY * (n_states - 1) / (file.settings.exchange.steps or 1)
+        )
 
     def needs_all_energies(self, attempt: int) -> bool:
         """Return whether an attempt evaluates every configuration in every state."""

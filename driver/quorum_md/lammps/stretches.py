@@ -160,7 +160,7 @@ class Stretches:
             commands.append(f"fix hold{axis} held{axis} setforce {forces}")
         for k, swaps in enumerate(self.system.swaps):
             step = _SWAP_STEP + k
-            n_trials = 16 + np.count_nonzero(swaps.atoms) // 2  # one round of learned chains
+            n_trials = 12 + np.count_nonzero(swaps.atoms) // 8  # one round of learned chains
             types = " ".join(name.removeprefix("type ") for name in swaps.species)
             commands.append(
                 f"fix swaps{k} sites{k} quorum/swap {step} {n_trials} {seed + k} "

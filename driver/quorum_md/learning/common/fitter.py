@@ -49,8 +49,8 @@ class Fitter:
     @property
     def cutoff_A(self) -> float:
         """The cutoff of a committee that is not fine-tuned."""
-        radius_A = math.cbrt(3 * self.n_neighbours * self.volume_A3 / (4 * math.pi))
-        return self.file.settings.committee.cutoff_A or round(radius_A, 1)
+        given_A = self.file.settings.committee.cutoff_A
+        return given_A or choose_cutoff_A(self.n_neighbours, self.volume_A3)
 
     def fit_round(self, number: int, results: Sequence[Atoms]) -> Potential:
         """Fit the committee of a round to these results, unless it is there.
@@ -94,6 +94,11 @@ class Fitter:
             f"  forces are fitted to {charged:.1%} with charges, and to {neutral:.1%} without: the "
             f"committee gets {'charges' if has_charges else 'none'}"
         )
+
+
+def choose_cutoff_A(n_neighbours: int, volume_A3: float) -> float:
+    """Return the radius of a sphere with so many atoms, each of which has this volume."""
+    return round(math.cbrt(3 * n_neighbours * volume_A3 / (4 * math.pi)), 1)
 
 
 def weighted(atoms: Atoms) -> Atoms:

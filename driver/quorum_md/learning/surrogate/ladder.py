@@ -1,6 +1,6 @@
 """The learning of the surrogate of a replica exchange, which ends before its first attempt.
 
-Every round starts from the structure of the run file, so that a poor fit leaves no trace in the run.
+Every round starts from the structure of the run file, so that a poor fit leaves no trace.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import combinations
 
 import numpy as np
@@ -22,8 +23,7 @@ from ...base.rank_groups import wait_for_all
 from ...errors import QuorumError, progress
 from ...exchange.proposals import ProposingStates
 from ...exchange.surrogate_limits import check_potential
-from ...exchange.surrogate_plan import STRETCHES
-from ...lammps.external import own_blas
+from ...exchange.surrogate_plan import MODEL, STRETCHES
 from ...lammps.stretches import CYCLE_STEPS
 from ...neighbours import find_pairs
 from ...runs.proposals import LEAST_ACCEPTANCE
@@ -38,9 +38,9 @@ _MOST_FITS = 5
 _GOOD_ACCEPTANCE = 0.5  # no further fit follows
 _WORKING_ACCEPTANCE = 0.25  # for which the size of a box is advised
 _LEAST_PROGRESS = 0.85  # factor on the scatter by a fit, above which no further one follows
-_FIRST_CYCLES = 5  # of a stretch with the first fit
-_MOST_CYCLES = 30
-_PILOT_CYCLES = 150  # in which the surrogate's correlation time is measured
+_FIRST_CYCLES = 3  # of a stretch with the first fit
+_MOST_CYCLES = 20
+_PILOT_CYCLES = 120  # in which the surrogate's correlation time is measured
 _LOST_KT = 100.0  # scatter of a state whose proposals have no energies
 _CONTACT = 1.35  # distance of neighbours, in atomic spacings
 
@@ -78,7 +78,7 @@ class _Learning:
         plan = self._plan
         if not plan.n_labels:
             self._size_rounds()
-            self._label("rattled frames", 0.2, lambda x, n, rng: x.rattle(max(n, 3), rng))
+            self._label("rattled frames", 0.2, StateLabels.rattle)
             self._keep_labels()
         while True:
             if (plan.locate_round(self._folder, 1) / LABELS).exists():
@@ -93,7 +93,7 @@ class _Learning:
             if plan.n_fitted > 1 and (acceptance >= _GOOD_ACCEPTANCE or has_stalled):
                 break
             if self._first.stretches.system.swaps:
-                self._label("ordered frames", 0.25, lambda x, n, rng: x.order(n, n_cycles, rng))
+                self._label("ordered frames", 0.25, partial(StateLabels.order, n_cycles=n_cycles))
             self._keep_labels()
         self._finish(self._shorten(n_cycles, acceptance, scatter_kT))
 
@@ -115,7 +115,7 @@ class _Learning:
         """Label a share of a round; `make` gets a state, its number of frames and a generator."""
         plan = self._plan
         share /= 2 if plan.n_fitted == 1 else 1  # a first fit makes poor frames
-        n_frames = max(math.ceil(share * plan.n_labels / self._n_states), 2)
+        n_frames = max(math.ceil(share * plan.n_labels / self._n_states), 3)
         self._n_parts += 1
         frames = {
             s: make(labels, n_frames, self._states.make_rng(s, plan.n_fitted, self._n_parts))
@@ -163,10 +163,9 @@ class _Learning:
             rounds = (plan.locate_round(self._folder, -k) for k in reversed(range(plan.n_fitted)))
             frames = [atoms for folder in rounds for atoms in read_frames(folder / LABELS)]
             self._log(f"surrogate: fit {plan.n_fitted}, to {len(frames)} frames")
-            with own_blas():
-                import torch  # noqa: F401
+            former = plan.locate_round(self._folder, -1) / MODEL if plan.n_fitted > 1 else None
             seed = self._states.settings.exchange.seed + plan.n_fitted
-            fit_surrogate(frames, plan.locate_model(self._folder), seed)
+            fit_surrogate(frames, plan.locate_model(self._folder), former, seed)
             plan.write(self._folder)
         wait_for_all(self._world)
         self._check_time()
@@ -186,7 +185,8 @@ class _Learning:
             return _FIRST_CYCLES
         times: dict[int, float] = {}
         states.for_each(self._labels, lambda s: times.update({s: self._measure_memory(s)}))
-        return min(math.ceil(max(states.gather(times))), _MOST_CYCLES)
+        # half as many give nearly independent frames, and the longest time is overestimated
+        return min(math.ceil(max(states.gather(times)) / 2), _MOST_CYCLES)
 
     def _measure_memory(self, s: int) -> float:
         """Return the cycles per independent sample of the energy, the volume and the contacts."""
@@ -204,13 +204,13 @@ class _Learning:
         return float(np.max(len(series) * variance_of_mean(series) / series.var(axis=0), initial=1))
 
     def _try_stretches(self, n_cycles: int, share: float = 0.55) -> tuple[float, float]:
-        """Return the acceptance, and the scatter of the gap in kT, in the worse half of the states."""
-        self._label("proposals", share, lambda x, n, rng: x.propose(n, n_cycles, rng))
+        """Label proposals, and return their acceptance and scatter as `_summarise` does."""
+        self._label("proposals", share, partial(StateLabels.propose, n_cycles=n_cycles))
         trials = {s: labels.trial for s, labels in self._labels.items()}
         acceptance, scatter_kT = _summarise(self._states.gather(trials))
         self._log(
-            f"  stretches of {n_cycles * CYCLE_STEPS} steps: {100 * acceptance:.0f} % are accepted, "
-            f"and the fit errs by {scatter_kT:.1f} kT"
+            f"  stretches of {n_cycles * CYCLE_STEPS} steps: {100 * acceptance:.0f} % are "
+            f"accepted, and the fit errs by {scatter_kT:.1f} kT"
         )
         return acceptance, scatter_kT
 

@@ -1,26 +1,55 @@
-"""The fit of the surrogate of a replica exchange, whose energies decide its acceptance."""
+"""The fit of the surrogate of a replica exchange.
+
+Only its errors within the sampled ensemble matter, and each round needs a fit. So it is small, goes
+on from the former one, and has no made-up structures against a collapse, which would be rejected.
+"""
 
 from __future__ import annotations
 
 import math
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 from ase import Atoms
 
+from ...lammps.external import own_blas
+from ..common.fitter import choose_cutoff_A
 from ..common.loop import telling_warnings
+from .loop import NEIGHBOURS
+
+_SIZES = {"n_radial": 10, "n_mixed": 24, "n_hidden": 32, "n_members": 4}  # no member is used
+_ENERGY_WEIGHT_PER_ATOM = 4.0  # of a frame, as the acceptance depends on its total energy
+_LEAST_EPOCHS = 10
+_LEAST_ATOMS = 200_000  # that all epochs see together
 
 
-def fit_surrogate(frames: Sequence[Atoms], path: Path, seed: int) -> None:
-    from ...models.density.fit import fit_potential
-    from ...models.density.training import Training
+def fit_surrogate(frames: Sequence[Atoms], path: Path, former: Path | None, seed: int) -> None:
+    """Fit a surrogate to frames of one box, and write it to `path`; raises `QuorumError`."""
+    with own_blas():
+        from ...models.density.fit import fit_potential
+        from ...models.density.training import Training
 
-    volume_A3 = np.median([atoms.get_volume() / len(atoms) for atoms in frames])
-    cutoff_A = round(math.cbrt(3 * 50 * volume_A3 / (4 * math.pi)), 1)
+    n_atoms = len(frames[0])
+    volume_A3 = float(np.median([atoms.get_volume() for atoms in frames])) / n_atoms
+    options: dict[str, Any] = {**_SIZES, "cutoff_A": choose_cutoff_A(NEIGHBOURS, volume_A3)}
+    if former:
+        options["fine_tune"] = str(former)
+    training = Training(
+        epochs=max(_LEAST_EPOCHS, math.ceil(_LEAST_ATOMS / n_atoms / len(frames))),
+        final_energy_weight=_ENERGY_WEIGHT_PER_ATOM * n_atoms,
+        fence=False,
+    )
     with telling_warnings(set()):
-        result = fit_potential(frames, held_out_fraction=0.0, n_members=4, seed=seed, shown=True,
-            last_layer=True, threads=1, cutoff_A=cutoff_A, kept_state=path.with_suffix(".training"),
-            training=Training(epochs=60, final_energy_weight=3000))
+        result = fit_potential(
+            frames,
+            held_out_fraction=0.0,
+            last_layer=True,
+            threads=1,  # so that the seed decides the result
+            seed=seed,
+            shown=True,
+            training=training,
+            **options,
+        )
     result.save(path)
-    path.with_suffix(".training").unlink(missing_ok=True)

@@ -1,7 +1,7 @@
 """The frames that the surrogate of a replica exchange is fitted to, state by state.
 
-A generator of frames yields a configuration, and is sent its energy in eV by the potential; infinite
-if it has none. `label_in_turn` drives those of all states in step, so that a GPU gets batches.
+A generator of frames yields a configuration, and is sent its energy in eV by the potential, which
+is infinite if it fails. `label_in_turn` drives those of all states in step, for batches on a GPU.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ class StateLabels:
             else:
                 stretches.move_to(former)
 
-    def propose(self, n_frames: int, n_cycles: int, rng: np.random.Generator) -> Frames:
+    def propose(self, n_frames: int, rng: np.random.Generator, n_cycles: int) -> Frames:
         """Yield the proposals of the chain after `approach`, and note them in `trial`."""
         trial = self.trial = Trial()
         stretches = self.stretches
@@ -137,7 +137,7 @@ class StateLabels:
             else:
                 stretches.move_to(former)
 
-    def order(self, n_frames: int, n_cycles: int, rng: np.random.Generator) -> Frames:
+    def order(self, n_frames: int, rng: np.random.Generator, n_cycles: int) -> Frames:
         """Yield frames whose swaps ran too cold: the potential may order more than its fit."""
         stretches = self.stretches
         for factor in np.geomspace(*_COLDER, n_frames):

@@ -50,7 +50,7 @@ from .labels import Sampler
 
 # The members of a surrogate are never used, so it has the fewest that a fit allows.
 _COMMITTEE = ChoosingCommitteeTable(members=16)
-_NEIGHBOURS = 40  # within the cutoff of the surrogate, at the highest density of the labels
+NEIGHBOURS = 40  # within the cutoff of the surrogate, at the highest density of the labels
 
 
 @dataclass(frozen=True)
@@ -170,7 +170,7 @@ class SurrogateLoop(FittingLoop):
             partial(self.fit_to, last_layer=True, threads=1),
             volume_A3=min(facts["volume_at_rest_A3"] for facts in self._facts.values()),
             may_have_charges=rounds.may_have_charges,
-            n_neighbours=_NEIGHBOURS,
+            n_neighbours=NEIGHBOURS,
         )
         with own_blas():
             import torch  # noqa: F401
