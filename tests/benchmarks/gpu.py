@@ -74,9 +74,13 @@ def time_lammps_ns(keywords: str, repeats: int, n_steps: int) -> float:
 
 def compare_lammps(device: str) -> None:
     print(f"LAMMPS, ns per atom and step: one core {time_lammps_ns('', 20, 20):.0f}")
-    for repeats, n_steps in (10, 2000), (20, 2000), (40, 1000), (80, 200):
-        step_ns = time_lammps_ns(f"device {device} kernel on", repeats, n_steps)
-        print(f"  {2 * repeats**3:8d} atoms on the GPU {step_ns:6.1f}", flush=True)
+    for repeats, n_steps in (10, 2000), (20, 2000), (40, 500), (80, 100):
+        step_ns, blind_ns = (
+            time_lammps_ns(f"device {device} kernel on{alarm}", repeats, n_steps)
+            for alarm in ("", " outside ignore")
+        )
+        line = f"{2 * repeats**3:8d} atoms on the GPU {step_ns:6.1f}, without alarm {blind_ns:6.1f}"
+        print(f"  {line}", flush=True)
 
 
 def time_ipi_ms(device: str, batch: int) -> float:
@@ -163,9 +167,9 @@ def compare_ladders(device: str, models: list[str], ranks: list[int]) -> None:
         if model != "nbmotaw3":
             print(f"{name} bare model {time_bare_ms(model, device):.1f}", flush=True)
         for n_ranks in ranks:
-            words = f"{model} device {device}"
-            shared_ms, own_ms = (time_ladder_ms(words, n_ranks, x) for x in ("auto", "off"))
-            print(f"{name} {n_ranks} ranks {shared_ms:.2f}, in turn {own_ms:.2f}", flush=True)
+            for batches, how in ("auto", "together"), ("off", "in turn"):
+                step_ms = time_ladder_ms(f"{model} device {device}", n_ranks, batches)
+                print(f"{name} {n_ranks} ranks, {how} {step_ms:.2f}", flush=True)
 
 
 def main() -> None:

@@ -25,6 +25,7 @@ from ..figures.draw import series_color
 from ..lammps.probe import read_warnings
 from ..runs.ipi import load_run
 from ..runs.ipi.outputs import read_properties
+from ..runs.proposals import ACCEPTED, LEAST_ACCEPTANCE
 from ..runs.read import Request, kind_of, read_runs
 from ..runs.records import add_logged_facts
 from ..runs.relaxation import LEAST_SWAPS
@@ -109,6 +110,7 @@ def status(folder: Path, attempts: int) -> str:
     lines += [
         f"\nMeans are over the second half of the run. {folder / NAMES[0]} has more numbers.",
         *_describe_driver(header, rows),
+        *_describe_proposals(header, rows),
         *read_warnings([folder]),
         *_wrong_temperatures(header, rows, means),
         conclusion(folder, header, exchange, mixing),
@@ -160,6 +162,8 @@ def _counted(folder: Path, header: JournalHeader, rows: JournalRows) -> tuple[Ex
 def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: Mixing) -> str:
     """Sentence that says whether the ladder works, and what to change if it does not."""
     shares = ladders.acceptance(exchange.proposed, exchange.probability)
+    if exchange.n == 1:
+        return "One state makes no exchanges."
     if np.isnan(shares).any():
         return "Not all neighbours have tried an exchange yet."
     k, trips = int(shares.argmin()), int(mixing.round_trips.sum())
@@ -254,6 +258,17 @@ def _describe_driver(header: JournalHeader, rows: JournalRows) -> list[str]:
     if not header.n_members or np.allclose(last["members_eV"].mean(axis=1), last["energy_eV"]):
         return []
     return ["They are those of the driving potential; `quorum reweight` gives the committee's."]
+
+
+def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
+    """Return a sentence on the acceptance of a surrogate's stretches, if the run has one."""
+    if ACCEPTED not in header.columns:
+        return []
+    shares = rows["columns"][-1, :, header.columns.index(ACCEPTED)] / len(rows)
+    return [
+        f"The potential accepted {100 * shares.min():.0f} to {100 * shares.max():.0f} % of the "
+        f"surrogate's stretches of {header.steps} steps (limit {100 * LEAST_ACCEPTANCE:.0f} %)."
+    ]
 
 
 def _wrong_temperatures(

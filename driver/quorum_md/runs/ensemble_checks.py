@@ -18,6 +18,7 @@ from ..base.tables import Column, fluctuates
 from ..errors import warn
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
 from .conditions import Trait
+from .proposals import judge_proposals
 from .run import Run, volumes_A3
 from .sampling import THERMOSTAT, UNSORTED, find_edges, find_fixed_edges
 from .support import Unsupported
@@ -42,7 +43,8 @@ def check_ensemble(run: Run) -> Run:
     """Return a run with the reasons against the ensemble that it states."""
     if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run.traits:
         run = _check_baths(run)
-    doubts = (*run.doubts, *_check_settings(run), *filter(None, [_check_rounding(run)]))
+    by_data = _check_rounding(run), judge_proposals(run)
+    doubts = (*run.doubts, *_check_settings(run), *filter(None, by_data))
     known = {*map(kind_of, doubts)}  # the rehearsal has its own words
     doubts += tuple(
         x for x in (_compare_cells(run), _compare_stresses(run)) if x and x.kind not in known

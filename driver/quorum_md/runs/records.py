@@ -46,6 +46,7 @@ from .lammps.script import Script, names_of_types
 from .lammps.swaps import count_swaps, find_swapping
 from .lammps.thermo_names import ALIASES
 from .momenta import Momenta
+from .proposals import ACCEPTED
 from .run import Run
 from .sampling import Sampling
 from .steps import DumpSteps, Stages
@@ -68,7 +69,9 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
     if script.fixes:
         # the record states its temperatures itself
         sampling = replace(describe_sampling(script), states_temperature=True)
-        if Trait.SWAPS in traits_of(script) and not sampling.learned_at:
+        if states[0].table.has(ACCEPTED):  # the script's swaps have made no trials
+            sampling = replace(sampling, learned_at=0, heating_moves="")
+        elif Trait.SWAPS in traits_of(script) and not sampling.learned_at:
             sampling = replace(sampling, learned_at=read_end_of_learning(folder / LOG.format(0)))
         if states[0].pressure_bar is not None:
             scripts = [script, *(_read_script(folder, k) for k in range(1, len(states)))]

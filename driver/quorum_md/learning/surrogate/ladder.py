@@ -36,7 +36,9 @@ from .ladder_labels import Frames, StateLabels, Trial, label_in_turn
 
 _MOST_FITS = 5
 _GOOD_ACCEPTANCE = 0.5  # no further fit follows
-_WORKING_ACCEPTANCE = 0.25  # for which the size of a box is advised
+_WORKING_ACCEPTANCE = 0.4  # for which the size of a box is advised
+# A run may well miss LEAST_ACCEPTANCE below the first, and will below the second.
+_SAFE_ACCEPTANCE, _HOPELESS_ACCEPTANCE = 0.3, 0.15
 _LEAST_PROGRESS = 0.85  # factor on the scatter by a fit, above which no further one follows
 _FIRST_CYCLES = 3  # of a stretch with the first fit
 _MOST_CYCLES = 20
@@ -215,23 +217,26 @@ class _Learning:
         return acceptance, scatter_kT
 
     def _shorten(self, n_cycles: int, acceptance: float, scatter_kT: float) -> int:
-        """Return the longest stretch that is accepted often enough; `QuorumError` if none is."""
+        """Return the cycles of a stretch that is accepted often; `QuorumError` if none is at all."""
         is_free = not self._states.settings.exchange.steps
-        while is_free and n_cycles > 1 and acceptance < 1.5 * LEAST_ACCEPTANCE:
+        while is_free and n_cycles > 1 and acceptance < _SAFE_ACCEPTANCE:
             n_cycles = math.ceil(n_cycles / 3)
             acceptance, _ = self._try_stretches(n_cycles, 0.4)
-        if acceptance >= LEAST_ACCEPTANCE:
+        if acceptance >= _SAFE_ACCEPTANCE:
             return n_cycles
         # independent Gaussian gaps are accepted with erfc(σ/2), and σ² grows like the atoms
         n_atoms = len(self._first.start.rows)
-        n_working = int(n_atoms * min((2 * erfcinv(_WORKING_ACCEPTANCE) / scatter_kT) ** 2, 0.5))
+        n_working = int(n_atoms * min((2 * erfcinv(_WORKING_ACCEPTANCE) / scatter_kT) ** 2, 0.6))
         fact = (
-            f"only {100 * acceptance:.0f} % of its stretches are accepted, expected "
-            f"{100 * LEAST_ACCEPTANCE:.0f} % or more: its fit errs by {scatter_kT:.1f} kT for "
-            f"{n_atoms} atoms"
+            f"only {100 * acceptance:.0f} % of the stretches are accepted, expected well over "
+            f"{100 * LEAST_ACCEPTANCE:.0f} %: the fit errs by {scatter_kT:.1f} kT for {n_atoms} "
+            "atoms"
         )
         advice = f"take a box of at most {n_working} atoms, or higher temperatures, in a new folder"
-        raise self._make_refusal(fact, advice)
+        if acceptance < _HOPELESS_ACCEPTANCE:
+            raise self._make_refusal(fact, advice)
+        self._log(f"warning: the results may be doubtful, as {fact}; {advice}")
+        return n_cycles
 
     def _make_refusal(self, fact: str, advice: str) -> QuorumError:
         return self._states.file.error("potential", f"surrogate: {fact}; {advice}")
