@@ -6,7 +6,6 @@ on from the former one, and has no made-up structures against a collapse, which 
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -21,8 +20,8 @@ from .loop import NEIGHBOURS
 
 _SIZES = {"n_radial": 10, "n_mixed": 24, "n_hidden": 32, "n_members": 4}  # no member is used
 _ENERGY_WEIGHT_PER_ATOM = 4.0  # of a frame, as the acceptance depends on its total energy
-_LEAST_EPOCHS = 10
-_LEAST_ATOMS = 200_000  # that all epochs see together
+_EPOCHS = 10, 40  # least and most
+_SEEN_ATOMS = 200_000  # by all epochs together, within these limits
 
 
 def fit_surrogate(frames: Sequence[Atoms], path: Path, former: Path | None, seed: int) -> None:
@@ -37,7 +36,7 @@ def fit_surrogate(frames: Sequence[Atoms], path: Path, former: Path | None, seed
     if former:
         options["fine_tune"] = str(former)
     training = Training(
-        epochs=max(_LEAST_EPOCHS, math.ceil(_LEAST_ATOMS / n_atoms / len(frames))),
+        epochs=int(np.clip(_SEEN_ATOMS / n_atoms / len(frames), *_EPOCHS)),
         final_energy_weight=_ENERGY_WEIGHT_PER_ATOM * n_atoms,
         fence=False,
     )
