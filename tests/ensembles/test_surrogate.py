@@ -1,11 +1,13 @@
-"""A surrogate that has learned the wrong potential still gives the exact averages of the right one."""
+"""A surrogate that has learned another potential still gives the exact averages."""
 
 import shutil
+from dataclasses import replace
 
 import numpy as np
 import pytest
 
 import remd_tools
+from quorum_md.exchange.surrogate_plan import load_plan
 from quorum_md.lammps import plugin
 
 from . import plan, springs, surrogate_runs, survey
@@ -15,15 +17,15 @@ from .surrogate_runs import NPT, OTHER, SWAPS, VARIABLE
 pytestmark = pytest.mark.slow
 HELD = "group held id 1\nfix hold held setforce 0 0 0\n"
 CASES = {
-    "ladder": ([400, 520], NPT.replace("AXES", "iso") + SWAPS, "iso", 1500),
-    "one state": ([450], HELD + NPT.replace("AXES", "z") + SWAPS, "z", 2500),
+    "ladder": ([400, 520], NPT.replace("AXES", "iso") + SWAPS, "iso", 1000, 1.0),
+    "one state": ([450], HELD + NPT.replace("AXES", "z") + SWAPS, "z", 2500, 0.6),
 }
 NAMES = {"potential": "energy", "volume": "volume", "spread": "spread", "unlike": "unlike"}
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_a_wrong_surrogate_gives_the_exact_averages(case, tmp_path, monkeypatch):
-    kelvins, script, edges, n_attempts = CASES[case]
+    kelvins, script, edges, n_attempts, share = CASES[case]
     plugin.build()
     states = {"temperatures_K": kelvins, "pressure_GPa": 0.1}
     tables = {"exchange": {"attempts": 1, "steps": 30}, "checkpoint": {"every": 1000}}
@@ -32,6 +34,8 @@ def test_a_wrong_surrogate_gives_the_exact_averages(case, tmp_path, monkeypatch)
     monkeypatch.setenv(VARIABLE, "other")
     plan.run_program(command, tmp_path)
     monkeypatch.delenv(VARIABLE)
+    path = tmp_path / "remd"
+    replace(load_plan(path), share=share).write(path)
     shutil.rmtree(tmp_path / "remd/checkpoints/000001")
     remd_tools.change(tmp_path, "attempts = 1\n", f"attempts = {n_attempts}\n")
     plan.run_program([*command, "--resume"], tmp_path)
@@ -49,9 +53,9 @@ def test_a_wrong_surrogate_gives_the_exact_averages(case, tmp_path, monkeypatch)
         )
         for name, found in zip(NAMES.values(), row, strict=True):
             assert found["verdict"] == "ok", found
-            misses.append((found["mean"] - exact[name]) / found["statistical_error"])
+            misses.append((found["mean"] - exact[name]) / found["sampling_error"])
             if name != "energy":
-                misses_of_surrogate.append((wrong[name] - exact[name]) / found["statistical_error"])
+                misses_of_surrogate.append((wrong[name] - exact[name]) / found["sampling_error"])
     print(np.round(misses, 1), np.round(misses_of_surrogate, 1))
     assert np.abs(misses).max() < 3.5 and 0.3 < np.sqrt(np.mean(np.square(misses))) < 1.8
     assert np.abs(misses_of_surrogate).min() > 6

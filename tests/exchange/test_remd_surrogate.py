@@ -124,11 +124,11 @@ def test_a_killed_run_resumes_to_the_same_rows_on_other_ranks(tmp_path, capsys):
 
 
 @pytest.mark.slow
-def test_a_box_that_is_too_large_is_refused_with_a_size(tmp_path, monkeypatch):
+def test_a_potential_that_no_fit_can_follow_is_refused_before_the_run(tmp_path, monkeypatch):
     plugin.build()
     surrogate_runs.write_run(tmp_path, NVT)
     monkeypatch.setenv(VARIABLE, "rough")
     done = subprocess.run(command(1), cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 2
-    assert re.search(r"errs by [4-9]\.\d kT for 8 atoms; take a box of at most \d ", done.stderr)
+    assert re.search(r"errs by [4-9]\.\d kT for 8 atoms; run this potential without", done.stderr)
     assert not (tmp_path / "remd/journal.bin").exists()

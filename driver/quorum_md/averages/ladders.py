@@ -290,7 +290,8 @@ class Mixing(Counts):
         sums = self.transitions.sum(axis=1, keepdims=True)
         if not sums.all():
             return float("nan")
-        return float(np.sort(np.abs(np.linalg.eigvals(self.transitions / sums)))[-2])
+        sizes = np.sort(np.abs(np.linalg.eigvals(self.transitions / sums)))
+        return float(sizes[:-1].max(initial=0.0))
 
     @property
     def relaxation_attempts(self) -> float:

@@ -42,7 +42,7 @@ def rewording(reword: Callable[[str], str]) -> Iterator[None]:
         record.msg = reword(record.getMessage())
         return True
 
-    logger.addFilter(edit)
+    logger.filters.insert(0, edit)  # the innermost block has the first say
     try:
         yield
     finally:

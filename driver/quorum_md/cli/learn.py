@@ -23,6 +23,7 @@ def run_learn(args: argparse.Namespace) -> int:
     from ..learning import learn
     from ..learning.averages.input import read_learn
     from ..learning.averages.report import check, numbers, status
+    from ..learning.common.tables import naming_teacher
 
     if has_teacher(args.input):
         raise QuorumError(
@@ -40,10 +41,11 @@ def run_learn(args: argparse.Namespace) -> int:
     with redirect_stdout(sys.stderr if report == "-" else sys.stdout):
         try:
             with signals_as_ctrl_c(), listening(tell):
-                if args.check:
-                    return check(read_learn(args.input), with_dft)
-                if args.status:
-                    code = status(read_learn(args.input))
+                if args.check or args.status:
+                    with naming_teacher(file := read_learn(args.input)):
+                        code = check(file, with_dft) if args.check else status(file)
+                    if args.check:
+                        return code
                 else:
                     code = learn(args.input, tell=tell)
         except KeyboardInterrupt:

@@ -20,7 +20,9 @@ from ..diagram.output.binary_figure import check_view
 from ..diagram.output.files import write_anchored_tables, write_tables
 from ..diagram.output.view import View
 from ..errors import QuorumError, warn
+from ..learning.common.tables import name_teacher_of, naming_teacher
 from ..learning.diagrams import report
+from ..learning.diagrams.input import read_diagram
 from ..learning.diagrams.start import opened_and_run
 from ..learning.surrogate.start import run_with_potential
 from ..phases import analyse
@@ -30,6 +32,7 @@ from ..phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
 from ..phases.output.report import numbers, status, write_results
 from ..phases.system.input import read_phases, read_ranks
 from . import write_report
+from .html.content import name_reference
 from .html.phases import phases_page
 from .html.phases_from_dft import verified_phases_page
 from .learn import signals_as_ctrl_c
@@ -50,7 +53,7 @@ def run_from_dft(args: argparse.Namespace) -> int:
             f"{NAMES}: with [dft] they need the phases of the run; give --analyse too"
         )
     if args.status:
-        with listening(tell):
+        with listening(tell), naming_teacher(read_diagram(path)):
             return report.status(path)
     try:
         stream = sys.stderr if args.json == "-" else sys.stdout
@@ -59,7 +62,8 @@ def run_from_dft(args: argparse.Namespace) -> int:
             if early_signal.noted:
                 raise KeyboardInterrupt
             if args.check:
-                return report.check(path, args.dft)
+                with naming_teacher(read_diagram(path)):
+                    return report.check(path, args.dft)
             code, loop = (
                 (0, report.opened(path))
                 if args.analyse
@@ -86,7 +90,8 @@ def run_from_dft(args: argparse.Namespace) -> int:
     if args.plot is not None:
         diagram.shown.plot(args.plot, **collect_view_options(args))
     if asks_for_page(args):
-        write_page(args, verified_phases_page(loop, verified))
+        page = verified_phases_page(loop, verified)
+        write_page(args, name_reference(page, name_teacher_of(loop.file)))
     return code or int(is_lacking)
 
 

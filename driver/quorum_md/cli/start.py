@@ -120,6 +120,9 @@ def write_inputs(
         texts[first] = for_formula(*given, has_k_points=code not in FOUNDATION_MODELS)
         if start:
             texts[first] = re.sub(r"# (start = \S+)", r"\1  ", texts[first])
+    if kind == "learn" and code in FOUNDATION_MODELS:
+        run_file = Path(folder, "learn.toml")
+        texts[run_file] = _for_foundation_model(texts[run_file])
     if existing := [str(file) for file in files if file.exists()]:
         raise QuorumError(f"{', '.join(existing)}: exists already; give another folder")
     export = f"export PATH={shlex.quote(f'{sys.prefix}/bin')}:$PATH"
@@ -132,6 +135,16 @@ def write_inputs(
             undo.callback(file.unlink)  # all of the files, or none
         undo.pop_all()
     return list(files)
+
+
+def _for_foundation_model(text: str) -> str:
+    """Return the usual learn.toml with a budget and a title that suit a foundation model."""
+    title = (
+        "# Active learning with the foundation model of dft.py: the lattice parameter of copper."
+    )
+    text = re.sub(r"\A(#.+\n)+", f"{title}\n", text)
+    text = re.sub(r"# Time: .*\n", "", text)
+    return text.replace("calculations = 150 ", "calculations = 1600")
 
 
 RANKS = "from mpi4py import MPI; print(MPI.COMM_WORLD.size)"

@@ -25,7 +25,7 @@ from ..lammps.collapse import has_overlap
 from ..lammps.loaded_system import convert_box
 from ..lammps.replica import MORE, TYPE, Configuration, Replica, Sample, SystemFacts, V, X
 from ..lammps.scripts import path_word
-from ..lammps.stretches import CYCLE_STEPS, Stretches, draw_velocities, find_chance
+from ..lammps.stretches import CYCLE_STEPS, Stretches, choose_region, draw_velocities, find_chance
 from ..runs.proposals import ACCEPTED
 from ..units import thermal_energy_eV
 from .input import RemdFile
@@ -62,6 +62,7 @@ class ProposingStates(LammpsStates):
         self.stretches: dict[int, Stretches] = {}
         self._frames: dict[int, _Frame] = {}
         self._attempt = 0
+        self._sites = Atoms()
         for replica in self.replicas.values():
             replica.n_planned_steps = 0
 
@@ -76,6 +77,7 @@ class ProposingStates(LammpsStates):
         if not self.plan.is_finished:
             return facts
         self._attempt = attempt
+        self._sites = self._sites or self.plan.read_sites(self.file.folder)
         folder = checkpoint if attempt else self.plan.locate_round(self.file.folder)
         for s, stretches in self.stretches.items():
             potential = self.write_potential(s, self.plan.locate_model(self.file.folder))
@@ -158,7 +160,8 @@ class ProposingStates(LammpsStates):
             stretches = self.stretches[s]
             stretches.move_to(self._frames[s].configuration)
             before_eV = stretches.energy_eV
-            stretches.run(math.ceil(steps / CYCLE_STEPS), rngs[s])
+            region = choose_region(self._sites, self.plan.share, rngs[s])
+            stretches.run(math.ceil(steps / CYCLE_STEPS), rngs[s], region)
             gains_eV[s] = stretches.energy_eV - before_eV
 
         # all proposals come first, so that a GPU gets them in one batch

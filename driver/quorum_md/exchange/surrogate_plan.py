@@ -10,12 +10,15 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from ase import Atoms
+
 from ..base.files import Format, write_json
 from ..base.run_file import from_table
+from ..structures.read import read_frames
 from .input import RemdFile
 
 STRETCHES = "surrogate-{:03d}.restart"  # of a state
-MODEL = "model.pt"  # of a round
+MODEL, LABELS = "model.pt", "labels.extxyz"  # of a round
 _PLAN = Path("surrogate", "plan.json")
 _FORMAT = Format("quorum-md ladder surrogate", 1)
 _ADVICE = "put it back from a copy, or start anew in another folder"
@@ -33,6 +36,7 @@ class SurrogatePlan:
     scatters_kT: tuple[float, ...] = ()
     acceptances: tuple[float, ...] = ()  # likewise, the part of the stretches that was accepted
     n_cycles: int = 0  # of a stretch; 0 until the learning has ended
+    share: float = 1.0  # of the atoms that a stretch moves
 
     @property
     def is_finished(self) -> bool:
@@ -44,6 +48,10 @@ class SurrogatePlan:
 
     def locate_model(self, folder: Path) -> Path:
         return self.locate_round(folder) / MODEL
+
+    def read_sites(self, folder: Path) -> Atoms:
+        """Return the first label, in which the regions of stretches are chosen."""
+        return read_frames(self.locate_round(folder, 1 - self.n_fitted) / LABELS)[0]
 
     def write(self, folder: Path) -> None:
         write_json(folder / _PLAN, _FORMAT.stamped(asdict(self)))

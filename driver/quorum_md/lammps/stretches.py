@@ -7,7 +7,8 @@ A stretch is some cycles. A cycle makes these moves once, in a random order:
 - a change of one free component of the cell.
 
 Each move obeys detailed balance, and each order is as likely as its reverse. So a stretch obeys
-detailed balance too, at any time step. Masses do not matter to it, and are all equal.
+detailed balance too, at any time step. Masses do not matter to it, and are all equal. A stretch may
+be limited to some atoms, which must be chosen without a look at the present configuration.
 """
 
 from __future__ import annotations
@@ -19,9 +20,10 @@ from functools import partial
 from pathlib import Path
 
 import numpy as np
+from ase import Atoms
 from numpy.random import Generator
 
-from ..averages.exchange_condition import EDGES, TILTS, LoadedSystem
+from ..averages.exchange_condition import EDGES, TILTS, LoadedSystem, Mask
 from ..base.arrays import Array, Integers
 from ..base.files import Format, write_json
 from ..base.run_file import from_table
@@ -112,15 +114,40 @@ class Stretches:
         self.replica.place(self.configuration, 0.0, forces=False)
         self.energy_eV = self.replica.energy_eV()
 
-    def run(self, n_cycles: int, rng: Generator, *, adapts: bool = False) -> None:
-        """Make a stretch. It is reversible unless it `adapts`, or swaps are still learning."""
+    def run(
+        self, n_cycles: int, rng: Generator, chosen: Mask | None = None, *, adapts: bool = False
+    ) -> None:
+        """Make a stretch. It is reversible unless it `adapts`, or swaps are still learning.
+
+        Args:
+            chosen: (N,) the atoms that may move and swap; all by default.
+        """
         self._is_adapting = adapts
+        self._chosen = np.ones(len(self.system.held), bool) if chosen is None else chosen
         moves: list[Callable[[Generator], None]] = [self._try_steps]
-        moves += [partial(self._swap, k) for k in range(len(self.system.swaps))]
+        moves += [partial(self._swap, k) for k in self._limit_moves()]
         moves += [partial(self._try_cell, components) for components in self._cell_moves]
         for _ in range(n_cycles):
             for k in rng.permutation(len(moves)):
                 moves[k](rng)
+
+    def _limit_moves(self) -> list[int]:
+        """Limit the fixes to the chosen atoms, and return the sets in which these can swap."""
+        self._fill_group("moving", self._chosen)
+        numbers = []
+        for k, swaps in enumerate(self.system.swaps):
+            sites = swaps.atoms & self._chosen
+            can_swap = len({*self.configuration.rows[sites, TYPE]}) > 1
+            self._fill_group(f"sites{k}", sites if can_swap else swaps.atoms)
+            numbers += [k] * can_swap
+        return numbers
+
+    def _fill_group(self, name: str, is_member: Mask) -> None:
+        commands = ["empty", "clear"]
+        if is_member.any():
+            commands.append(f"id {' '.join(map(str, np.flatnonzero(is_member) + 1))}")
+        for words in commands:
+            self.replica.execute(f"group {name} {words}")
 
     def cool_swaps(self, factor: float) -> None:
         """Let swaps be made at this factor on the temperature; 1 gives the ensemble again."""
@@ -142,9 +169,8 @@ class Stretches:
         replica.lmp.create_atoms(n_atoms, ids, types, start.rows[:, X].ravel().tolist())
         groups = {f"held{axis}": held for axis, held in enumerate(self.system.held.T)}
         groups |= {f"sites{k}": swaps.atoms for k, swaps in enumerate(self.system.swaps)}
-        for name, is_member in groups.items():
-            members = " ".join(map(str, np.flatnonzero(is_member) + 1))
-            replica.execute(f"group {name} id {members}" if members else f"group {name} empty")
+        for name, is_member in (groups | {"moving": np.ones(n_atoms, bool)}).items():
+            self._fill_group(name, is_member)
         self._add_moves(potential, seed)
 
     def _read(self, potential: str, restart: Path, seed: int) -> None:
@@ -154,7 +180,7 @@ class Stretches:
 
     def _add_moves(self, potential: str, seed: int) -> None:
         replica = self.replica
-        commands = ["neighbor 1.0 bin", "neigh_modify every 1 delay 0", "fix steps all nve"]
+        commands = ["neighbor 1.0 bin", "neigh_modify every 1 delay 0", "fix steps moving nve"]
         for axis in np.flatnonzero(self.system.held.any(axis=0)):
             forces = " ".join("0" if k == axis else "NULL" for k in range(3))
             commands.append(f"fix hold{axis} held{axis} setforce {forces}")
@@ -176,7 +202,8 @@ class Stretches:
         per_kinetic_eV = 0.5 * _MASS_DA * replica.lmp.extract_global("mvv2e")
         rows = self.configuration.rows
         masses = np.full(len(rows), 2 * per_kinetic_eV)
-        rows[:, V] = draw_velocities(masses, self._kT_eV, self.system.held, rng)
+        resting = self.system.held | ~self._chosen[:, None]
+        rows[:, V] = draw_velocities(masses, self._kT_eV, resting, rng)
         before_eV = self.energy_eV + per_kinetic_eV * np.sum(rows[:, V] ** 2)
         replica.local("v")[:] = rows[replica.local("id").ravel() - 1, V]
         # a fixed length would bring some vibrations back to their start
@@ -188,6 +215,7 @@ class Stretches:
             if replica.comm.size > 1:
                 raise
             self._reopen()
+            self._limit_moves()
             trial, energy_eV, gain_eV = self.configuration, math.inf, math.inf
         chance = self._conclude(trial, energy_eV, -gain_eV / self._kT_eV, rng)
         if self._is_adapting:
@@ -257,6 +285,15 @@ def draw_velocities(masses: Array, kT: float, held: Array, rng: Generator) -> Ar
     velocities = rng.standard_normal(held.shape) * np.sqrt(kT / masses)[:, None]
     drift = masses @ velocities / masses.sum()
     return np.where(held, 0.0, velocities - drift * ~held.any(axis=0))
+
+
+def choose_region(sites: Atoms, share: float, rng: Generator) -> Mask | None:
+    """Return (N,) a share of the atoms, which lie around a random point in a fixed structure."""
+    if share >= 1:
+        return None
+    apart = sites.get_scaled_positions() - rng.random(3)
+    distances_A = np.linalg.norm((apart - apart.round()) @ sites.cell.array, axis=1)
+    return np.asarray(distances_A <= np.quantile(distances_A, share))
 
 
 def deform(configuration: Configuration, cell_A: Array) -> Configuration:

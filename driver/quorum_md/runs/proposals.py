@@ -35,7 +35,7 @@ def judge_proposals(run: Run) -> Reason | None:
             f"{state}, only {100 * acceptance:.0f} % of the surrogate's stretches were accepted "
             f"(limit {100 * LEAST_ACCEPTANCE:.0f} %), so that the chain sticks"
         )
-        return Reason(Kind.POOR_SURROGATE, fact, "take fewer atoms, or fewer steps in [exchange]")
+        return Reason(Kind.POOR_SURROGATE, fact, "take fewer atoms, or leave out `surrogate`")
     n_different = count_different(run.energies_eV[:, 0])
     if n_different < LEAST_FRAMES:
         fact = (

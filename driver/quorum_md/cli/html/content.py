@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -69,6 +70,20 @@ class Page:
     recorded: Mapping[str, str] = field(
         default_factory=dict
     )  # names by the SHA-256 that runs state
+
+
+def name_reference(page: Page, name: str) -> Page:
+    """Return a page whose own words call the reference method by this name, and not "DFT"."""
+
+    def reword(part: Any) -> Any:
+        if isinstance(part, str):
+            return re.sub(r"\bDFT\b", name, part)
+        if isinstance(part, Row | Table | Picture | Sentence):
+            return type(part)(*map(reword, part))
+        return [*map(reword, part)] if type(part) in (list, tuple) else part
+
+    parts = "title", "results", "methods", "pictures", "shortfalls", "notes", "evidence"
+    return replace(page, **{key: reword(getattr(page, key)) for key in parts})
 
 
 def count(n: int, noun: str) -> str:

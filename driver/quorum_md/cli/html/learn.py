@@ -10,9 +10,21 @@ from ...learning.averages.input import LearnFile
 from ...learning.averages.plan import describe_alloy, make_plan
 from ...learning.averages.state.folder import Folder
 from ...learning.common.loop import model_of
+from ...learning.common.tables import name_teacher_of
 from ...phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
 from . import papers
-from .content import Page, Picture, Row, Sentence, Table, count, files_of, listed, text_of
+from .content import (
+    Page,
+    Picture,
+    Row,
+    Sentence,
+    Table,
+    count,
+    files_of,
+    listed,
+    name_reference,
+    text_of,
+)
 from .free_energies import evidence_of_diagram, methods_of_diagram
 from .results import dft_table, results_table
 from .training import files_of_training, methods_of_training
@@ -37,12 +49,14 @@ def learn_page(file: LearnFile) -> Page:
         inputs=text_of(file.path),
         files=files_of(file, [settings.structure.file, settings.transition.file]),
     )
+    teacher = name_teacher_of(file)
     if not rounds.rounds:
-        return page
+        return name_reference(page, teacher)
     last, n_rounds, diagram = rounds.rounds[-1], len(rounds.rounds), _diagram(folder)
     model = model_of(file.folder, n_rounds)
     uncovered = rounds.record.uncovered if rounds.record else {}
-    return replace(
+    figure = errors_figure(rounds.rounds, average, rounds.verified_points, teacher)
+    page = replace(
         page,
         results=_results(folder),
         methods=[
@@ -54,7 +68,7 @@ def learn_page(file: LearnFile) -> Page:
             ),
             *_verification(folder),
         ],
-        pictures=[Picture(errors_figure(rounds.rounds, average, rounds.verified_points), _CAPTION)],
+        pictures=[Picture(figure, _CAPTION)],
         notes=[
             *describe_alloy(file),
             *(f"{name} is not verified: {why}" for name, why in uncovered.items()),
@@ -65,6 +79,7 @@ def learn_page(file: LearnFile) -> Page:
             *files_of_training(file, folder.labeller, model),
         ],
     )
+    return name_reference(page, teacher)
 
 
 def _title(folder: Folder, name: str, kelvin: float) -> str:

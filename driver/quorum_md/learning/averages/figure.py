@@ -37,20 +37,24 @@ Point = tuple[int, str, float, Verified]
 
 
 def draw_errors(
-    rounds: Sequence[Round], average: Average, path: Path, verified: Sequence[Point] = ()
+    rounds: Sequence[Round],
+    average: Average,
+    path: Path,
+    verified: Sequence[Point] = (),
+    teacher: str = "DFT",
 ) -> None:
     """Write the figure of `errors_figure`."""
-    save(errors_figure(rounds, average, verified), path)
+    save(errors_figure(rounds, average, verified, teacher), path)
 
 
 def errors_figure(
-    rounds: Sequence[Round], average: Average, verified: Sequence[Point] = ()
+    rounds: Sequence[Round], average: Average, verified: Sequence[Point] = (), teacher: str = "DFT"
 ) -> Figure:
     """Draw a panel for each observable; one of several numbers shows its largest errors."""
     with style():
         figure, panels = new_panels(len(average.errors))
         for axes, name in zip(panels, average.errors, strict=True):
-            _draw_panel(axes, rounds, average, name, [x for x in verified if x[1] == name])
+            _draw_panel(axes, rounds, average, name, [x for x in verified if x[1] == name], teacher)
         legend(figure, panels)
     return figure
 
@@ -66,7 +70,12 @@ def _draw_verified(axes: Axes, points: Sequence[Point], color: Any) -> None:
 
 
 def _draw_panel(
-    axes: Axes, rounds: Sequence[Round], average: Average, name: str, verified: Sequence[Point]
+    axes: Axes,
+    rounds: Sequence[Round],
+    average: Average,
+    name: str,
+    verified: Sequence[Point],
+    teacher: str,
 ) -> None:
     kelvins, n_rows = average.temperatures_K, 0
     for kelvin, color in zip(kelvins, colors(len(kelvins)), strict=True):
@@ -88,8 +97,8 @@ def _draw_panel(
             axes.plot(lacking, heights, color=color, transform=across, **_NO_VALUE)
             axes.plot([], [], color=DARK, label="invalid, no value", **_NO_VALUE)
     if verified:
-        axes.plot([], [], color=DARK, label="± of the DFT value", **_DFT_ERROR)
-        axes.plot([], [], color=DARK, label="|DFT − committee|", **_DFT_SHIFT)
+        axes.plot([], [], color=DARK, label=f"± of the {teacher} value", **_DFT_ERROR)
+        axes.plot([], [], color=DARK, label=f"|{teacher} − committee|", **_DFT_SHIFT)
     error = average.errors[name]
     axes.axhline(error, color=GREY, ls=":", label="asked for")
     axes.set_yscale("log")
@@ -98,7 +107,7 @@ def _draw_panel(
     axes.set_ylim(low, low * (high / low) ** (1 / max(0.4, 1 - _ROW * (n_rows + 1))))
     units = (x.unit for entry in rounds for x in entry.of(name) if x.unit)
     unit = next(units, "")
-    axes.set(xlabel="DFT calculations", ylabel=f"error / {unit}" if unit else "error")
+    axes.set(xlabel=f"{teacher} calculations", ylabel=f"error / {unit}" if unit else "error")
     if len(average.errors) > 1:
         axes.set_title(name)
     axes.locator_params(axis="x", integer=True)

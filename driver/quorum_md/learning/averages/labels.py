@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +14,7 @@ from ...base.files import sha256_of
 from ...models.dft import inputs
 from ...models.dft.jobs import Job
 from ...models.dft.labeller import NeedsPerson, OutOfTime
+from ..common.label_counts import keep_label_count, read_label_count
 from ..common.labels import LABELS, BaseLabels, is_held_out
 from ..common.tables import make_reference
 from .crystal import as_input, read_cell
@@ -21,6 +24,7 @@ __all__ = ["K_POINTS", "LABELS", "Labels", "NeedsPerson", "OutOfTime"]
 __all__ += ["is_held_out", "run_command", "settings_of"]
 
 K_POINTS = inputs.K_POINTS  # in `info`: (n, 3), in units of the reciprocal vectors
+_TIMED = 5  # fewest calculations whose time counts
 
 
 class Labels(BaseLabels):
@@ -30,6 +34,21 @@ class Labels(BaseLabels):
         """The files of structures that the run file names, and `as_input` of the `Labeller`."""
         cell, settings = read_cell(self.file), self.file.settings
         return [settings.structure.file], lambda x: as_input(x, cell, settings.dft.k_points)
+
+    @property
+    def n_per_round(self) -> int:
+        """The labels that a round can afford, by the time that the first ones took."""
+        return read_label_count(self.file.folder)
+
+    def _label(self, structures: Sequence[Atoms], extra: int, n_spare: int) -> list[Atoms]:
+        began, n_before = time.monotonic(), self.n_done
+        results = super()._label(structures, extra, n_spare)
+        n_new, folder = self.n_done - n_before, self.file.folder
+        # a folder that has a committee goes on with the rounds that it has had
+        if n_new >= _TIMED and not any(folder.glob("round-*/*.pt")):
+            n_turns = math.ceil(n_new / self.labeller.reference.n_parallel)
+            keep_label_count(folder, (time.monotonic() - began) / n_turns, len(structures[0]))
+        return results
 
     def take_former_settings(self, before: dict[str, str]) -> None:
         """Convert the `settings_of` in the rounds.json of a folder without settings.json."""

@@ -36,12 +36,14 @@ from ..common.committee import HALTED, MELT, STRAINED_MELT, Conditions
 from ..common.loop import LOCK, Loop, end_of, largest_spread_eV, model_of
 from ..common.loop import MET as MET
 from ..common.loop import PERSON as PERSON
+from ..common.tables import naming_teacher
 from ..diagrams.start import run_diagram
 from .goals import Goal, Wanted, goal_of
 from .goals.goal import HELD_OUT, N_FIRST, N_NEAR
 from .goals.study import NotCovered, Study
 from .input import REMEDIES, LearnFile, read_learn
 from .labels import Labels
+from .observable import follows_atoms
 from .plan import Plan, check_programs, describe_alloy, make_plan
 from .state.folder import Folder
 from .state.rounds import Round, Value
@@ -79,7 +81,7 @@ def learn(
             check_programs(file)
         with writing(file.folder, CONTINUE):
             file.folder.mkdir(parents=True, exist_ok=True)
-        with lock(file.folder / LOCK):
+        with lock(file.folder / LOCK), naming_teacher(file):
             return AverageLoop(file, plan, executor).run()
 
 
@@ -176,7 +178,7 @@ class AverageLoop(Loop):
             self._first_structures(folder)
         else:
             before, rng = model_of(self.file.folder, number), self.rng(1000 + number)
-            wanted = self._wanted(folder / WANTED, before, self.goal.next_wanted(), rng)
+            wanted = self._wanted(folder / WANTED, before, self.goal.list_round(), rng)
             # a round that may be the last leaves calculations for the check
             is_last = self.state.rounds[-1].is_met(self.settings.average)
             n_spared = N_CHECKED if is_last and (has_begun or self.labels.n_left > N_CHECKED) else 0
@@ -335,10 +337,10 @@ class AverageLoop(Loop):
         given = model, (potential := load_potential(model)), self._conditions(potential)
         if record.stage == BEGUN:
             logger.info(f"verifying round {len(state.rounds)}")
-            try:
-                study = self.goal.study(*given, state.newest())
-            except NotCovered as error:
-                study = Study([], list, dict.fromkeys(self.goal.plan.observables, str(error)))
+            study = self._study(*given)
+            if any(not follows_atoms(x) for x in study.uncovered) and self.goal.enlarge_check():
+                logger.info("  the small cell cannot verify; taking the atoms of the run instead")
+                study = self._study(*given)
             record.uncovered = study.uncovered
             if study.samples:
                 results = measure(self.goal, study, record)
@@ -358,6 +360,12 @@ class AverageLoop(Loop):
         if state.is_contradicted(entry) and not record.doubts_on_reference:
             lines.append("  DFT contradicts the committee; another round follows")
         return lines
+
+    def _study(self, model: Path, potential: Potential, states: Sequence[Conditions]) -> Study:
+        try:
+            return self.goal.study(model, potential, states, self.state.newest())
+        except NotCovered as error:
+            return Study([], list, dict.fromkeys(self.goal.plan.observables, str(error)))
 
     def _noisy(self, entry: Round) -> list[Value]:
         """The values that longer runs would bring to their error, if that ends the loop."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import math
+import re
 import shlex
 from concurrent.futures import Executor
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from ase import Atoms
@@ -14,9 +17,10 @@ from ...base import checks
 from ...base.checks import at_least, at_most, expect
 from ...base.cores import find_rank_limit
 from ...base.gpus import has_gpu
+from ...base.progress_log import rewording
 from ...base.run_file import InputFile
 from ...base.values import FilePath
-from ...models.dft.code import Code
+from ...models.dft.code import Code, name_calculator, name_teacher
 from ...models.dft.inputs import ELECTRONIC_TEMPERATURE, K_POINTS, MOMENTS, stated
 from ...models.dft.reference import LEAST_TRAINING_K, Reference
 from ...verification.results import USUAL_POINTS
@@ -141,6 +145,17 @@ def make_reference(file: InputFile[Any], executor: Executor | None = None) -> Re
     if dft.at_once == "auto":
         reference = replace(reference, n_ranks=_count_ranks(reference, file.settings.run.ranks))
     return replace(reference, k_length_A=dft.k_length_A, magnetic_moments=dft.magnetic_moments)
+
+
+def name_teacher_of(file: InputFile[Any]) -> str:
+    """Return the name of the foundation model in the table [dft], or "DFT"."""
+    dft = file.settings.dft
+    return name_teacher(name_calculator(Code(file.root, dft.command, dft.calculator)))
+
+
+def naming_teacher(file: InputFile[Any]) -> AbstractContextManager[None]:
+    """Return a context whose progress calls a foundation model by its name, and not "DFT"."""
+    return rewording(partial(re.sub, r"\bDFT\b", name_teacher_of(file)))
 
 
 def _count_ranks(reference: Reference, ranks: int | str) -> int:

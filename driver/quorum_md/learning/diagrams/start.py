@@ -20,7 +20,7 @@ from ...phases.system.prototypes import elements_in
 from ..common.fitter import find_start
 from ..common.loop import LOCK, MET, PERSON, end_of
 from ..common.programs import check_engine_and_folder, check_mpi, has_fix_gjf
-from ..common.tables import make_reference
+from ..common.tables import make_reference, naming_teacher
 from .crystals import read_file_moments
 from .exploration import adopt_folder, describe_adoption, make_loop, naming_start
 from .input import DiagramFile, check_named_crystals, make_start_file, read_diagram, read_search
@@ -117,7 +117,7 @@ def run_loop(
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     end = end_of(file)
-    with lock(file.folder / LOCK):
+    with lock(file.folder / LOCK), naming_teacher(file):
         (file.folder / _QUEUED).unlink(missing_ok=True)
         try:
             adopt_folder(file)

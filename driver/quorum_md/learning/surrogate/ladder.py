@@ -23,22 +23,22 @@ from ...base.rank_groups import wait_for_all
 from ...errors import QuorumError, progress
 from ...exchange.proposals import ProposingStates
 from ...exchange.surrogate_limits import check_potential
-from ...exchange.surrogate_plan import MODEL, STRETCHES
+from ...exchange.surrogate_plan import LABELS, MODEL, STRETCHES
 from ...lammps.stretches import CYCLE_STEPS
 from ...neighbours import find_pairs
 from ...runs.proposals import LEAST_ACCEPTANCE
 from ...structures.read import read_frames
 from ...structures.write import write_frames
 from ..common.label_counts import count_labels
-from ..common.labels import LABELS
 from .ladder_fit import fit_surrogate
 from .ladder_labels import Frames, StateLabels, Trial, label_in_turn
 
 _MOST_FITS = 5
 _GOOD_ACCEPTANCE = 0.5  # no further fit follows
-_WORKING_ACCEPTANCE = 0.4  # for which the size of a box is advised
+_WANTED_ACCEPTANCE = 0.5  # of stretches that move only some atoms
+_LEAST_SHARE, _FEWEST_ATOMS = 0.08, 14  # that a stretch moves
 # A run may well miss LEAST_ACCEPTANCE below the first, and will below the second.
-_SAFE_ACCEPTANCE, _HOPELESS_ACCEPTANCE = 0.3, 0.15
+_SAFE_ACCEPTANCE, _HOPELESS_ACCEPTANCE = 0.35, 0.15
 _LEAST_PROGRESS = 0.85  # factor on the scatter by a fit, above which no further one follows
 _FIRST_CYCLES = 3  # of a stretch with the first fit
 _MOST_CYCLES = 20
@@ -87,7 +87,8 @@ class _Learning:
                 self._fit()
             n_cycles = self._start_chains()
             acceptance, scatter_kT = self._try_stretches(n_cycles)
-            former_kT = plan.scatters_kT[-1] if plan.scatters_kT else math.inf
+            # the first fit is tried on shorter stretches, which hide a part of its error
+            former_kT = plan.scatters_kT[-1] if plan.scatters_kT[1:] else math.inf
             plan.acceptances += (acceptance,)
             plan.scatters_kT += (scatter_kT,)
             has_stalled = scatter_kT > _LEAST_PROGRESS * former_kT or plan.n_fitted == _MOST_FITS
@@ -97,7 +98,8 @@ class _Learning:
             if self._first.stretches.system.swaps:
                 self._label("ordered frames", 0.25, partial(StateLabels.order, n_cycles=n_cycles))
             self._keep_labels()
-        self._finish(self._shorten(n_cycles, acceptance, scatter_kT))
+        self._choose_share(n_cycles, acceptance, scatter_kT)
+        self._finish(n_cycles)
 
     def _log(self, line: str) -> None:
         if self._world.rank == 0:
@@ -112,12 +114,12 @@ class _Learning:
         self._plan.n_labels = count_labels(call_s, len(self._first.start.rows))
 
     def _label(
-        self, what: str, share: float, make: Callable[[StateLabels, int, Generator], Frames]
+        self, what: str, part: float, make: Callable[[StateLabels, int, Generator], Frames]
     ) -> None:
-        """Label a share of a round; `make` gets a state, its number of frames and a generator."""
+        """Label a part of a round; `make` gets a state, its number of frames and a generator."""
         plan = self._plan
-        share /= 2 if plan.n_fitted == 1 else 1  # a first fit makes poor frames
-        n_frames = max(math.ceil(share * plan.n_labels / self._n_states), 3)
+        part /= 2 if plan.n_fitted == 1 else 1  # a first fit makes poor frames
+        n_frames = max(math.ceil(part * plan.n_labels / self._n_states), 3)
         self._n_parts += 1
         frames = {
             s: make(labels, n_frames, self._states.make_rng(s, plan.n_fitted, self._n_parts))
@@ -205,38 +207,45 @@ class _Learning:
         series = series[:, series.std(axis=0) > 1e-9 * np.abs(series).max(axis=0)]
         return float(np.max(len(series) * variance_of_mean(series) / series.var(axis=0), initial=1))
 
-    def _try_stretches(self, n_cycles: int, share: float = 0.55) -> tuple[float, float]:
+    def _try_stretches(self, n_cycles: int, part: float = 0.55) -> tuple[float, float]:
         """Label proposals, and return their acceptance and scatter as `_summarise` does."""
-        self._label("proposals", share, partial(StateLabels.propose, n_cycles=n_cycles))
+        self._label("proposals", part, partial(StateLabels.propose, n_cycles=n_cycles))
         trials = {s: labels.trial for s, labels in self._labels.items()}
         acceptance, scatter_kT = _summarise(self._states.gather(trials))
-        self._log(
-            f"  stretches of {n_cycles * CYCLE_STEPS} steps: {100 * acceptance:.0f} % are "
-            f"accepted, and the fit errs by {scatter_kT:.1f} kT"
-        )
+        subject = f"  stretches of {n_cycles * CYCLE_STEPS} steps"
+        result = f"{100 * acceptance:.0f} % are accepted"
+        if self._plan.share < 1:
+            self._log(f"{subject} for {100 * self._plan.share:.0f} % of the atoms: {result}")
+        else:
+            self._log(f"{subject}: {result}, and the fit errs by {scatter_kT:.1f} kT")
         return acceptance, scatter_kT
 
-    def _shorten(self, n_cycles: int, acceptance: float, scatter_kT: float) -> int:
-        """Return the cycles of a stretch that is accepted often; `QuorumError` if none is at all."""
-        is_free = not self._states.settings.exchange.steps
-        while is_free and n_cycles > 1 and acceptance < _SAFE_ACCEPTANCE:
-            n_cycles = math.ceil(n_cycles / 3)
-            acceptance, _ = self._try_stretches(n_cycles, 0.4)
-        if acceptance >= _SAFE_ACCEPTANCE:
-            return n_cycles
-        # independent Gaussian gaps are accepted with erfc(σ/2), and σ² grows like the atoms
+    def _choose_share(self, n_cycles: int, acceptance: float, scatter_kT: float) -> None:
+        """Let stretches move so few atoms that many are accepted; `QuorumError` if it fails.
+
+        A Gaussian gap of width σ gives the acceptance erfc(σ/2), and σ² grows like the atoms.
+        """
+        plan = self._plan
         n_atoms = len(self._first.start.rows)
-        n_working = int(n_atoms * min((2 * erfcinv(_WORKING_ACCEPTANCE) / scatter_kT) ** 2, 0.6))
+        wanted_kT = 2 * float(erfcinv(_WANTED_ACCEPTANCE))
+        least = max(_LEAST_SHARE, _FEWEST_ATOMS / n_atoms)
+        while acceptance < _SAFE_ACCEPTANCE and plan.share > least:
+            plan.share = max(min((wanted_kT / scatter_kT) ** 2, 0.6 * plan.share), least)
+            acceptance, _ = self._try_stretches(n_cycles, 0.3)
+        if acceptance >= _SAFE_ACCEPTANCE:
+            return
         fact = (
             f"only {100 * acceptance:.0f} % of the stretches are accepted, expected well over "
             f"{100 * LEAST_ACCEPTANCE:.0f} %: the fit errs by {scatter_kT:.1f} kT for {n_atoms} "
             "atoms"
         )
-        advice = f"take a box of at most {n_working} atoms, or higher temperatures, in a new folder"
+        n_working = int(n_atoms * min((wanted_kT / scatter_kT) ** 2 / _LEAST_SHARE, 0.6))
+        advice = f"take a box of at most {n_working} atoms, in a new folder"
+        if least > _LEAST_SHARE:  # a smaller box would move as many atoms
+            advice = "run this potential without a surrogate, in a new folder"
         if acceptance < _HOPELESS_ACCEPTANCE:
             raise self._make_refusal(fact, advice)
         self._log(f"warning: the results may be doubtful, as {fact}; {advice}")
-        return n_cycles
 
     def _make_refusal(self, fact: str, advice: str) -> QuorumError:
         return self._states.file.error("potential", f"surrogate: {fact}; {advice}")

@@ -31,7 +31,7 @@ def fit_surrogate(frames: Sequence[Atoms], path: Path, former: Path | None, seed
         from ...models.density.training import Training
 
     n_atoms = len(frames[0])
-    volume_A3 = float(np.median([atoms.get_volume() for atoms in frames])) / n_atoms
+    volume_A3 = frames[0].get_volume() / n_atoms  # the same in every round
     options: dict[str, Any] = {**_SIZES, "cutoff_A": choose_cutoff_A(NEIGHBOURS, volume_A3)}
     if former:
         options["fine_tune"] = str(former)

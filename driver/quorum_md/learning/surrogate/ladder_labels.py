@@ -19,7 +19,7 @@ from ...exchange.rehearsal import observe
 from ...lammps.collapse import has_overlap
 from ...lammps.loaded_system import convert_box
 from ...lammps.replica import TYPE, Configuration, F, X
-from ...lammps.stretches import LEARNING_CYCLES, Stretches, deform, find_chance
+from ...lammps.stretches import LEARNING_CYCLES, Stretches, choose_region, deform, find_chance
 from ...units import EV_A3_GPA, thermal_energy_eV
 
 Frames = Generator[Configuration, float, None]
@@ -124,11 +124,13 @@ class StateLabels:
 
     def propose(self, n_frames: int, rng: np.random.Generator, n_cycles: int) -> Frames:
         """Yield the proposals of the chain after `approach`, and note them in `trial`."""
+        plan = self._states.plan
+        sites = plan.read_sites(self._states.file.folder)
         trial = self.trial = Trial()
         stretches = self.stretches
         for _ in range(n_frames):
             former = stretches.configuration
-            stretches.run(n_cycles, rng)
+            stretches.run(n_cycles, rng, choose_region(sites, plan.share, rng))
             gap_eV = (yield stretches.configuration) - stretches.energy_eV
             trial.gaps_kT.append(gap_eV / self._kT_eV)
             trial.chances.append(find_chance((self._gap_eV - gap_eV) / self._kT_eV))

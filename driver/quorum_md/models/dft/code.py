@@ -128,6 +128,10 @@ def _failure(words: Sequence[str], given: str = "") -> str:
 _LEVEL_KEYWORDS = ("modal", "head", "task_name", "dispersion")
 _MODEL_KEYWORDS = ("model", "model_path", "model_paths", "path")
 _WRAPPER_KEYWORDS = ("dft", "calc", "calcs")  # they take another calculator
+_MODELS = re.compile(
+    r"(SevenNet|MACE|mace_|CHGNet|diep|Metatomic|U?PET|NequIP|ORB|FAIRChem|MatterSim|M3GNet"
+    r"|(CPU|GPU)?NEP|NepAse|DP(?!\w))(?![^(]*\.py:)"
+)
 _COMMON_NAMES = {
     r"SevenNetCalculator\('7net-([\w-]+)'\)": r"SevenNet-\1",
     r"SevenNetCalculator\('7net-([\w-]+)', modal='(\w+)'\)": r"SevenNet-\1 (\2)",
@@ -139,6 +143,11 @@ _COMMON_NAMES = {
     "Vasp": "VASP",
     "Aims": "FHI-aims",
 }
+
+
+def name_teacher(calculator: str) -> str:
+    """Return the name of a known machine-learning potential, by `name_calculator`; else "DFT"."""
+    return name_method(calculator, ()) if _MODELS.match(calculator) else "DFT"
 
 
 def name_method(calculator: str, results: Sequence[Atoms]) -> str:

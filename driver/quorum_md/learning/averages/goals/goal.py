@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -22,13 +23,14 @@ from ...common.cells import (
     STRAINS,
     deformed,
     disordered,
+    large_cell,
     near_structures,
     neighbour_distances_A,
     packed_melts,
 )
 from ...common.committee import CRYSTAL, MELT, STRAINED_MELT, Conditions, lenient
 from ...common.labels import is_held_out
-from ...common.tables import describe_coverage
+from ...common.tables import describe_coverage, name_teacher_of
 from ..plan import Plan
 from ..runs.snapshots import FROZEN, snapshot
 from ..state.folder import Folder
@@ -44,6 +46,7 @@ HELD_OUT = 16  # structures by which the spread of the members is judged, at lea
 N_NEAR = 5  # first disordered cells, by which units are checked
 N_FIRST = 9  # further cells for the first fit
 HOTTER = 1.2  # highest temperature of small cells over that of the runs
+_ROUNDS = 8  # that the budget is to last for
 _MOST_RESHAPED = 0.1  # strain by which a committee may change the shape of the user's cell
 
 
@@ -141,6 +144,12 @@ class Goal(ABC):
         """New structures of each further round."""
         return [Wanted(CRYSTAL, k % 4 == 0) for k in range(12)]
 
+    def list_round(self) -> list[Wanted]:
+        """Return `next_wanted` as often as the cost of a label and the budget allow."""
+        wanted = self.next_wanted()
+        affordable = min(self.folder.labels.n_per_round, self.settings.dft.calculations // _ROUNDS)
+        return wanted * max(affordable // len(wanted), 1)
+
     def checked(self, number: int) -> Wanted:
         """A structure of the last check, counted from 0."""
         return Wanted(self.phases[0], True)
@@ -220,13 +229,22 @@ class Goal(ABC):
     def is_last_chance(self) -> bool:
         """True if the budget has a verification now, but not after another round."""
         n_spare = self.folder.labels.n_left - self.n_verifying
-        return bool(self.n_verifying) and 0 <= n_spare < len(self.next_wanted())
+        return bool(self.n_verifying) and 0 <= n_spare < len(self.list_round())
 
     def study(
         self, model: Path, potential: Potential, states: Sequence[Conditions], values: list[Value]
     ) -> Study:
         """Make the small runs that verify these values; raises `NotCovered` if none can be."""
         raise NotCovered("this kind of goal has no verification")
+
+    def enlarge_check(self) -> bool:
+        """Verify with as many atoms as the runs have, if a potential teaches; else return False."""
+        dft, plan = self.settings.dft, self.plan
+        is_potential = dft.reuse_process or name_teacher_of(self.folder.file) != "DFT"
+        if not is_potential or dft.k_points or dft.check_atoms or self.settings.average.transition:
+            return False
+        self.plan = replace(plan, checked=large_cell(plan.cell, len(plan.crystal)))
+        return len(self.plan.checked) > len(plan.checked)
 
     def for_dft(self, frame: Atoms, kind: str) -> Atoms:
         """A frame of a small run, with the k-points and magnetic moments that DFT needs."""

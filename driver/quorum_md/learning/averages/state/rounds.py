@@ -15,6 +15,7 @@ from ....base.reasons import without_advice
 from ....errors import QuorumError
 from ....migrations.stored_reasons import with_details, with_reasons
 from ...common.loop import ROUNDS, model_of
+from ...common.tables import name_teacher_of
 from ..alloy import fractions_of
 from ..crystal import digest_of_crystal, frame_of_cells, read_cell
 from ..figure import Point, draw_errors
@@ -388,7 +389,8 @@ class Rounds:
 
     def draw(self) -> None:
         """Both errors of each temperature against the number of DFT calculations, in errors.png."""
-        draw_errors(self.rounds, self.average, self.file.folder / FIGURE, self.verified_points)
+        path, teacher = self.file.folder / FIGURE, name_teacher_of(self.file)
+        draw_errors(self.rounds, self.average, path, self.verified_points, teacher)
 
     @property
     def verified_points(self) -> list[Point]:
