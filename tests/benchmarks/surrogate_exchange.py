@@ -19,8 +19,13 @@ HERE = Path(__file__).resolve().parent
 sys.path = [str(HERE.parent), *(entry for entry in sys.path if Path(entry).resolve() != HERE)]
 
 
+import numpy as np
+
+import quorum_md
 import remd_tools
+from quorum_md.averages.reweighting import Reweighted
 from quorum_md.base.elements import mass_Da
+from quorum_md.exchange.surrogate_plan import has_plan, load_plan
 from remd_tools import POTENTIALS
 
 MEAM = "Mo Co Ni V Fe Al Cr"
@@ -114,6 +119,50 @@ def run(folder: Path, system: System, has_surrogate: bool, nep: Path, seed: int)
     subprocess.run(remd_tools.command(1, *resume), cwd=folder, check=True)
 
 
+def count_calls(folder: Path) -> tuple[int, int]:
+    """Return the calls of a finished run, and those of them in which its surrogate learned."""
+    n_learning = load_plan(folder / "remd").n_calls if has_plan(folder / "remd") else 0
+    if (folder / "calls").exists():
+        return (folder / "calls").stat().st_size, n_learning
+    n_rows = remd_tools.rows(folder)["energy_eV"].size
+    return n_learning + n_rows * (1 if n_learning else N_STEPS), n_learning
+
+
+def average(folder: Path, system: System, name: str) -> list[Reweighted]:
+    """Return an average at each temperature, from the pooled states."""
+    record = folder / "remd/records.h5"
+    return [quorum_md.average(record, name, at_temperature_K=x) for x in system.temperatures_K]
+
+
+def compare(folder: Path, system: System) -> list[float]:
+    """Print both runs of a system, and return their differences in units of the joint error."""
+    routes = folder / "direct", folder / "surrogate"
+    names = ["potential", *["volume"] * system.has_barostat]
+    if len(system.elements) > 1:
+        names.append(f"short_range_order:{system.lattice.split()[0]},shells=1")
+    misses = []
+    for name in names:
+        direct, proposed = (average(x, system, name) for x in routes)
+        z = [
+            (x.mean - y.mean) / np.hypot(x.sampling_error, y.sampling_error)
+            for x, y in zip(proposed, direct, strict=True)
+        ]
+        misses += np.ravel(z).tolist()
+        verdicts = " and ".join("/".join(x.verdict for x in own) for own in (direct, proposed))
+        print(f"{folder.name}, {name}: {verdicts}; rms z {np.sqrt(np.mean(np.square(z))):.2f}")
+    # the last of the names is the order, or the volume of a melt; its largest error counts
+    errors = [max(np.max(x.sampling_error) for x in own) for own in (direct, proposed)]
+    goal = 0.01 if len(system.elements) > 1 else 5e-4 * float(direct[0].mean)
+    for route, error in zip(routes, errors, strict=True):
+        n_calls, n_learning = count_calls(route)
+        n_needed = n_learning + (n_calls - n_learning) * (error / goal) ** 2
+        print(
+            f"  {route.name}: ± {error:.2g} by {n_calls} calls, {n_learning} of them labels; "
+            f"± {goal:.2g} takes {n_needed:.0f}"
+        )
+    return misses
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("folder", type=Path)
@@ -126,6 +175,11 @@ def main() -> None:
         for route in args.routes:
             folder = args.folder / name / route
             run(folder, SYSTEMS[name], route == "surrogate", args.nep.resolve(), args.seed)
+    folders = [args.folder / name for name in args.systems]
+    done = [x for x in folders if len([*x.glob("*/remd/records.h5")]) == 2]
+    if misses := [z for x in done for z in compare(x, SYSTEMS[x.name])]:
+        rms, largest = np.sqrt(np.mean(np.square(misses))), np.abs(misses).max()
+        print(f"{len(misses)} values: rms z {rms:.2f}, largest {largest:.1f}")
 
 
 if __name__ == "__main__":

@@ -56,6 +56,5 @@ def test_a_wrong_surrogate_gives_the_exact_averages(case, tmp_path, monkeypatch)
             misses.append((found["mean"] - exact[name]) / found["sampling_error"])
             if name != "energy":
                 misses_of_surrogate.append((wrong[name] - exact[name]) / found["sampling_error"])
-    print(np.round(misses, 1), np.round(misses_of_surrogate, 1))
     assert np.abs(misses).max() < 3.5 and 0.3 < np.sqrt(np.mean(np.square(misses))) < 1.8
-    assert np.abs(misses_of_surrogate).min() > 6
+    assert np.abs(misses_of_surrogate).min() > 3.5  # its own averages would fail

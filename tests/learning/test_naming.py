@@ -3,7 +3,7 @@
 import pytest
 
 from quorum_md.cli.html.papers import find_papers
-from quorum_md.models.dft.code import Code, name_calculator
+from quorum_md.models.dft.code import Code, name_calculator, name_teacher
 
 IMPORTS = """from sevenn.calculator import SevenNetCalculator as Net
 from mace.calculators import MACECalculator, mace_mp
@@ -36,3 +36,17 @@ def test_the_level_of_theory_is_named_and_cited(tmp_path, source, name, cited):
     (tmp_path / "dft.py").write_text(IMPORTS + source)
     assert name_calculator(Code(tmp_path, "", "dft.py:calculator")) == name
     assert [paper.key for paper in find_papers(name)] == cited
+
+
+@pytest.mark.parametrize(
+    ("source", "teacher"),
+    [
+        ("Net('7net-0')", "SevenNet-0"),
+        ("mace_mp('small')", "MACE small"),
+        ("gpaw.GPAW()", "DFT"),
+        ("from ase.calculators.emt import EMT; EMT()", "DFT"),
+    ],
+)
+def test_only_a_known_model_takes_the_place_of_the_word_dft(tmp_path, source, teacher):
+    (tmp_path / "MACE.py").write_text(IMPORTS + source)
+    assert name_teacher(name_calculator(Code(tmp_path, "", "MACE.py:calculator"))) == teacher

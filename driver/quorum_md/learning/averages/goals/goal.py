@@ -46,7 +46,7 @@ HELD_OUT = 16  # structures by which the spread of the members is judged, at lea
 N_NEAR = 5  # first disordered cells, by which units are checked
 N_FIRST = 9  # further cells for the first fit
 HOTTER = 1.2  # highest temperature of small cells over that of the runs
-_ROUNDS = 8  # that the budget is to last for
+_ROUNDS = 16  # that the budget is to last for
 _MOST_RESHAPED = 0.1  # strain by which a committee may change the shape of the user's cell
 
 
