@@ -68,7 +68,7 @@ SYSTEMS = {
     "VMoTaW": System(("V", "Mo", "Ta", "W"), "bcc 3.17", 4, "nep", (800, 900), False, 700, 600),
     "CoCrNi": System(("Co", "Cr", "Ni"), "fcc 3.58", 3, "meam", (1000, 1120), True, 1200, 600),
     "CuPdAu": System(("Cu", "Pd", "Au"), "fcc 3.95", 3, "nep", (600, 675), True, 800, 600),
-    "Ta": System(("Ta",), "fcc 4.35", 3, "snap", (3600, 4000), True, 1200, 600),
+    "Ta": System(("Ta",), "fcc 4.35", 3, "snap", (3600, 4000), True, 1200, 900),
 }
 
 
@@ -131,7 +131,7 @@ def count_calls(folder: Path) -> tuple[int, int]:
 def average(folder: Path, system: System, name: str) -> list[Reweighted]:
     """Return an average at each temperature, from the pooled states."""
     record = folder / "remd/records.h5"
-    return [quorum_md.average(record, name, at_temperature_K=x) for x in system.temperatures_K]
+    return [quorum_md.average(record, name, at_K=[x]) for x in system.temperatures_K]
 
 
 def compare(folder: Path, system: System) -> list[float]:

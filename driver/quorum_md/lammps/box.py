@@ -96,7 +96,8 @@ def empty_instance(instance: Any) -> None:
     instance.commands_list(commands)  # a fix removes its own computes
     computes = instance.available_ids("compute")
     commands = [f"uncompute {name}" for name in computes if not name.startswith("thermo_")]
-    commands += [f"variable {name} delete" for name in instance.available_ids("variable")]
+    variables = filter(None, instance.available_ids("variable"))  # a deleted one may leave a gap
+    commands += [f"variable {name} delete" for name in variables]
     instance.commands_list([*commands, "delete_atoms group all", "reset_timestep 0"])
 
 

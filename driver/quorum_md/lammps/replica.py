@@ -9,6 +9,7 @@ draws new noise for fix langevin, and two half steps with different noise would 
 
 from __future__ import annotations
 
+import atexit
 import hashlib
 import math
 import re
@@ -503,6 +504,8 @@ class Replica:
             words += ["-var", name, variable_text(value)]
         words += self.arguments
         self.lmp = self.get(lambda: lammps(comm=self.comm, cmdargs=words))
+        if self.uses_kokkos:  # it would crash at the exit, which fails a job that is done
+            atexit.register(self.lmp.lib.lammps_kokkos_finalize)
         if self.lmp.version() < 20250000 and not self.lmp.has_style("pair", "quorum"):
             self._load_plugin_again()
         self.execute(f"log {path_word(self.log)} append")

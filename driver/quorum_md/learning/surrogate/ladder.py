@@ -35,10 +35,10 @@ from .ladder_labels import Frames, StateLabels, Trial, label_in_turn
 
 _MOST_FITS = 5
 _GOOD_ACCEPTANCE = 0.5  # no further fit follows
-_WANTED_ACCEPTANCE = 0.5  # of stretches that move only some atoms
+_WANTED_ACCEPTANCE = 0.42  # of stretches that move only some atoms
 _LEAST_SHARE, _FEWEST_ATOMS = 0.08, 14  # that a stretch moves
 # A run may well miss LEAST_ACCEPTANCE below the first, and will below the second.
-_SAFE_ACCEPTANCE, _HOPELESS_ACCEPTANCE = 0.35, 0.15
+_SAFE_ACCEPTANCE, _HOPELESS_ACCEPTANCE = 0.32, 0.15
 _LEAST_PROGRESS = 0.85  # factor on the scatter by a fit, above which no further one follows
 _FIRST_CYCLES = 3  # of a stretch with the first fit
 _MOST_CYCLES = 20
