@@ -118,7 +118,7 @@ def test_a_killed_run_resumes_to_the_same_rows_on_other_ranks(tmp_path, capsys):
     kinetic_eV = found["kinetic_K"] * 8.617333e-5 * 21 / 2
     np.testing.assert_allclose(found["columns"][..., 1], kinetic_eV, rtol=1e-4)
     assert cli.main(["remd", str(whole / "run.toml"), "--status"]) == 0
-    assert re.search(r"accepted \d+ to \d+ % of the surrogate's", capsys.readouterr().out)
+    assert re.search(r"accepted \d+( to \d+)? % of the surrogate's", capsys.readouterr().out)
     words = ["remd/records.h5", "--observable", "diffusion"]
     assert "follows atoms in time" in survey.ask(plan.Question(words, []), whole)["refusal"]
 

@@ -139,9 +139,7 @@ def write_inputs(
 
 def _for_foundation_model(text: str) -> str:
     """Return the usual learn.toml with a budget and a title that suit a foundation model."""
-    title = (
-        "# Active learning with the model of dft.py: the lattice parameter of copper."
-    )
+    title = "# Active learning with the model of dft.py: the lattice parameter of copper."
     text = re.sub(r"\A(#.+\n)+", f"{title}\n", text)
     text = re.sub(r"# Time: .*\n", "", text)
     return text.replace("calculations = 150 ", "calculations = 3200")

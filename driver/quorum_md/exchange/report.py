@@ -265,8 +265,9 @@ def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
     if ACCEPTED not in header.columns:
         return []
     shares = rows["columns"][-1, :, header.columns.index(ACCEPTED)] / len(rows)
+    span = " to ".join(dict.fromkeys(f"{100 * x:.0f}" for x in (shares.min(), shares.max())))
     return [
-        f"The potential accepted {100 * shares.min():.0f} to {100 * shares.max():.0f} % of the "
+        f"The potential accepted {span} % of the "
         f"surrogate's stretches of {header.steps} steps (limit {100 * LEAST_ACCEPTANCE:.0f} %)."
     ]
 

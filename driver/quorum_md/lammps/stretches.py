@@ -275,7 +275,7 @@ def find_chance(log_ratio: float) -> float:
     return 0.0 if math.isnan(log_ratio) else math.exp(min(0.0, log_ratio))
 
 
-def draw_velocities(masses: Array, kT: float, held: Array, rng: Generator) -> Array:
+def draw_velocities(masses: Array, kT: float, held: Mask, rng: Generator) -> Array:
     """Return (N, 3) velocities by Maxwell, without total momentum along axes that nothing holds.
 
     Args:

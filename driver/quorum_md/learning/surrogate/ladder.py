@@ -267,7 +267,7 @@ def _count_contacts(atoms: Atoms) -> list[int]:
     first, second, _ = find_pairs(atoms, _CONTACT * math.cbrt(atoms.get_volume() / len(atoms)))
     numbers = atoms.numbers
     pairs = combinations(np.unique(numbers), 2)
-    return [np.count_nonzero((numbers[first] == a) & (numbers[second] == b)) for a, b in pairs]
+    return [int(np.sum((numbers[first] == a) & (numbers[second] == b))) for a, b in pairs]
 
 
 def _summarise(trials: Sequence[Trial]) -> tuple[float, float]:

@@ -166,8 +166,8 @@ def load_run(
         faults = _find_faults_of_plain_ipi(inputs, own, Path(properties).parent, bool(exchanges))
         sampling = run.sampling.add_unsupported(faults)
         if own.has_atomswap and not sampling.learned_at:
-            table = Path(properties).parent / inputs.file(inputs.swaps, own).name
-            sampling = replace(sampling, learned_at=read_end_of_learning(table))
+            of_swaps = Path(properties).parent / inputs.file(inputs.swaps, own).name
+            sampling = replace(sampling, learned_at=read_end_of_learning(of_swaps))
         if ours and len(runs) == 1:
             prefixes = dict.fromkeys((ours, *(x.prefix for x in inputs.systems if x.prefix)))
             sampling = replace(sampling, prefixes=tuple(prefixes))
