@@ -54,7 +54,7 @@ def test_only_a_surrogate_needs_neither_steps_nor_a_second_state(tmp_path):
         write_run(tmp_path, box(), CUNI + NVT, **tables, **WITH_SURROGATE)
         assert read_remd(str(tmp_path / "run.toml")).settings.potential.surrogate
         write_run(tmp_path, box(), CUNI + NVT, **tables)
-        with pytest.raises(QuorumError, match=r"steps: is missing|two or more states"):
+        with pytest.raises(QuorumError, match=r"steps: got 0|two or more states"):
             read_remd(str(tmp_path / "run.toml"))
 
 

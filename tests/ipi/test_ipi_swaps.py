@@ -231,6 +231,26 @@ def test_learned_chains_continue_after_a_restart(folder):
     np.testing.assert_allclose(np.loadtxt(folder / "simulation.swaps"), whole, rtol=1e-9)
 
 
+@pytest.mark.slow
+def test_chains_are_the_default_if_each_trial_takes_the_whole_system(folder, capsys):
+    """As with an ASE calculator. The averages leave out the learning."""
+    write("start.xyz", crystal(2))
+    (folder / "members.py").write_text("from ase.calculators.emt import EMT\nmembers = [EMT()]\n")
+    text = simulation(
+        force_field=direct().replace("model.pt", "members.py"),
+        systems=system(swaps(["Cu", "Ni"], 50), kelvin=1500),
+        steps=125,
+    )
+    run_input(folder, text, OURS)
+    assert "# chains are learned until step 40\n" in (folder / "simulation.swaps").read_text()
+    assert rows(folder / "simulation.swaps")[0][0] == "step"
+    assert main(["reweight", "--input", "input.xml"]) in (0, 1)
+    assert "steps before 40, in which swaps learn" in capsys.readouterr().out
+    run_input(folder, continued(folder, "RESTART", 127), OURS)
+    state = (folder / "RESTART").read_text()
+    assert '"learned"' in state and '"default_learning"' in state
+
+
 def test_learned_chains_give_the_enumerated_energy(folder):
     """With two beads at one place; a step may have both plain trials and chains."""
     atoms = bulk("Nb", "bcc", 3.24, cubic=True) * (3, 1, 1)

@@ -76,6 +76,30 @@ def test_energies_of_chains_add_up(swap_models, name, cells, scope, tmp_path):
     assert metal["f_mc[4]"][-1] < 1e-8
 
 
+def test_chains_are_the_default_of_a_long_run_whose_trials_take_the_whole_system(
+    swap_models, tmp_path
+):
+    species = ["Ar", "Kr"]
+    write_data(tmp_path / "box.data", crystal((3, 3, 2), species, lattice_A=2.9), species)
+
+    def write(steps, start="read_data box.data", words="", name="two hops", planned=600):
+        fix = f"1 10 7 2000 {words}\nfix_modify mc steps {planned}"
+        return script(fix, steps, start, swap_models[name], species)
+
+    def learns(text):
+        return "learning chains of swaps" in run_lammps(text, tmp_path).output
+
+    again = "read_restart end.restart"
+    whole = run_lammps(write(8), tmp_path)
+    assert "chains are learned until step 200" in whole.output
+    parts = run_lammps(write(3) + write(5, again, planned=0), tmp_path).tables()[-1]
+    assert parts["PotEng"][-1] == pytest.approx(whole.thermo()["PotEng"][-1], abs=1e-8)
+    assert parts["f_mc[1]"][-1] == whole.thermo()["f_mc[1]"][-1]
+    # a run that is too short, and its continuation; the keywords; local energies
+    plain = write(1, planned=599) + write(1, again) + write(1, words="learn 0")
+    assert not learns(plain + write(1, words="pairs 1 2 1") + write(1, name="weighted baseline"))
+
+
 @pytest.mark.parametrize(
     "words", ["-1", "yes", "10 neighbors 3", "10 sgc 0 0 0 0", "10 pairs 1 2 1"]
 )

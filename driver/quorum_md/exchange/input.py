@@ -227,7 +227,8 @@ class RemdInput:
             fact = f"got {n}, expected two or more states to exchange"
             raise QuorumError(f"[state]: temperatures_K: {fact}, or `surrogate = true`")
         if not (self.exchange.steps or self.potential.surrogate):
-            raise QuorumError("[exchange]: steps: is missing or 0, expected 1 or more; add it")
+            fact = "got 0, expected a whole number of at least 1"
+            raise QuorumError(f"[exchange]: steps: {fact}; only a surrogate does without this key")
         check_size(n, self.exchange.scheme, self.exchange.per_attempt)
 
 

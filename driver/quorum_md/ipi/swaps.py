@@ -502,10 +502,10 @@ class SwapOutput:
             header = (
                 "# atom swaps counted from the start of the chain, in all and per pair of "
                 "elements, and energies of the members for the state after the step\n"
-                f"# {' '.join(names)}\n"
             )
             if n_steps := max(chain.n_default_learning for chain in chains):
                 header += f"# {LEARNED_UNTIL} {self._resumed_at + n_steps}\n"
+            header += f"# {' '.join(names)}\n"
             self._file, _ = open_table(self.path, header, self._resumed_at)
         numbers = [f"{n:12d}" for n in row.values()] + [f"{e:23.15e}" for e in members_eV]
         self._file.write(" ".join(numbers) + "\n")
