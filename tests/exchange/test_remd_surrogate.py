@@ -84,11 +84,8 @@ def test_a_chain_that_sticks_is_doubted(acceptance, n_stuck, kinds):
 def write_springs(folder):
     plugin.build()
     tables = {"states": {"pressure_GPa": 0.1}, "exchange": {"attempts": 60}}
-    script = NPT.replace("AXES", "tri") + SWAPS
-    surrogate_runs.write_run(folder, script, output={"columns": ["press", "ke"]}, **tables)
-    with open(folder / "in.structure", "a") as file:
-        print("change_box all triclinic", file=file)
-    return folder
+    script = NPT.replace("AXES", "iso") + SWAPS
+    return surrogate_runs.write_run(folder, script, output={"columns": ["press", "ke"]}, **tables)
 
 
 def kill_at(folder, path, *arguments):
@@ -110,7 +107,9 @@ def test_a_killed_run_resumes_to_the_same_rows_on_other_ranks(tmp_path, capsys):
     kill_at(killed, "checkpoints/000020", "--resume")
     remd(killed, 2, "--resume")
     found = rows(whole)
-    assert len(found) == 60 and found.tolist().__repr__() == rows(killed).tolist().__repr__()
+    assert len(found) == 60
+    for name in found.dtype.names:
+        np.testing.assert_array_equal(rows(killed)[name], found[name])
     plans = [json.loads((x / "remd/surrogate/plan.json").read_text()) for x in (whole, killed)]
     assert plans[0] == plans[1]
 

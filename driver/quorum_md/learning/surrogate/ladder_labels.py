@@ -14,6 +14,7 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
+from ...averages.exchange_condition import TILTS
 from ...exchange.proposals import ProposingStates
 from ...exchange.rehearsal import observe
 from ...lammps.collapse import has_overlap
@@ -27,7 +28,7 @@ Frames = Generator[Configuration, float, None]
 _LARGEST_FORCE_EV_A = 40.0  # of a label; a fit would spend itself on larger ones
 _FIRST_RATTLE = 0.02  # in atomic spacings
 _RATTLES = 0.01, 0.08  # least and largest thermal amplitude, likewise
-_STRAIN = 0.015  # standard deviation of each edge of a rattled frame under a barostat
+_STRAIN = 0.015  # standard deviation of each edge and tilt of a rattled frame under a barostat
 _GROSS_KT = 0.3  # change of the gap per atom beyond which a stretch has left the phase
 _COLDER = 0.6, 0.35  # factors on the temperature of the swaps for frames that are too ordered
 
@@ -100,9 +101,12 @@ class StateLabels:
             frame = _displace(self.start, steps_A)
             for swaps in system.swaps:
                 frame.rows[swaps.atoms, TYPE] = rng.permutation(frame.rows[swaps.atoms, TYPE])
-            if system.cell_motion.free:
+            if free := system.cell_motion.free:
                 factors = np.exp(_STRAIN * (rng.standard_normal() + rng.standard_normal(3) / 2))
-                frame = deform(frame, factors[:, None] * convert_box(frame.box))
+                cell_A = factors[:, None] * convert_box(frame.box)
+                for row, column in (x for tilt, x in TILTS.items() if tilt in free):
+                    cell_A[row, column] += _STRAIN * rng.standard_normal() * cell_A[column, column]
+                frame = deform(frame, cell_A)
             yield frame
 
     def approach(self, n_frames: int, rng: np.random.Generator) -> Frames:
