@@ -28,7 +28,7 @@ export OMP_NUM_THREADS=1             # the GPU does the work
 export HDF5_USE_FILE_LOCKING=FALSE   # parallel file systems often have no locks
 
 resume=""
-if [ -e remd/journal.json ]; then    # a run is there: resume it
+if [ -e remd/journal.json ] || [ -e remd/surrogate/plan.json ]; then  # a run is there: resume it
     resume="--resume"
 fi
 

@@ -22,7 +22,7 @@ export OMP_WAIT_POLICY=passive       # threads that wait leave their core to oth
 export HDF5_USE_FILE_LOCKING=FALSE   # parallel file systems often have no locks
 
 resume=""
-if [ -e remd/journal.json ]; then    # a run is there: resume it ([output] folder)
+if [ -e remd/journal.json ] || [ -e remd/surrogate/plan.json ]; then  # a run is there: resume it ([output] folder)
     resume="--resume"
 fi
 

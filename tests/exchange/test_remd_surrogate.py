@@ -103,6 +103,7 @@ def test_a_killed_run_resumes_to_the_same_rows_on_other_ranks(tmp_path, capsys):
     whole, killed = (write_springs(tmp_path / name) for name in ("whole", "killed"))
     plan.run_program(["quorum", "remd", "run.toml"], whole)
     kill_at(killed, "surrogate/round-01/model.pt")
+    assert "the surrogate is learning" in remd(killed, 1, "--status")
     assert "continue it with --resume" in remd(killed, 1, code=2)
     kill_at(killed, "checkpoints/000020", "--resume")
     remd(killed, 2, "--resume")

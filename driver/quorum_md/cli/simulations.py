@@ -136,6 +136,8 @@ def run_remd(args: argparse.Namespace) -> int:
         loaded = try_states(file)
         kelvins, attempts = settings.states.temperatures_K, settings.exchange.attempts
         print(f"{path}: {len(kelvins)} states, {attempts} attempts")
+        if settings.potential.surrogate:
+            print("surrogate: it is learned before the first attempt")
         print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
         print(loaded)
     else:

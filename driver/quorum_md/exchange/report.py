@@ -39,6 +39,7 @@ from .records import (
     reduced_matrix,
     state_run,
 )
+from .surrogate_plan import has_plan, load_plan
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -94,6 +95,12 @@ def probabilities(header: JournalHeader, rows: JournalRows) -> Array:
 def status(folder: Path, attempts: int) -> str:
     """Status of a run as text: a table of its states, a conclusion, and the time that the rest of
     all `attempts` will take."""
+    if has_plan(folder) and not (folder / "journal.json").exists():
+        plan = load_plan(folder)
+        return (
+            f"no attempt yet, of {attempts}; the surrogate is learning, and has had "
+            f"{plan.n_fitted} fits and {plan.n_calls} evaluations of the potential\n"
+        )
     header, rows = read_rows(folder)
     exchange, mixing = _counted(folder, header, rows)
     if not len(rows):
@@ -213,6 +220,8 @@ def _time_left(folder: Path, n: int, attempts: int) -> str:
     text, last_s = f"{n} of {attempts} attempts are done", (folder / "journal.bin").stat().st_mtime
     manifests = folder.glob("checkpoints/[0-9]*/manifest.json")
     points = sorted((int(path.parent.name), path.stat().st_mtime) for path in manifests)
+    # the journal is begun after the first checkpoint, and after the learning of a surrogate
+    points = [(k, t if k else (folder / "journal.json").stat().st_mtime) for k, t in points]
     # time of an attempt since the last checkpoint; files in a copy of the folder have other times
     each_s = [(last_s - t) / (n - k) for k, t in points if k < n and t < last_s][-1:]
     if not each_s:
@@ -268,7 +277,7 @@ def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
     span = " to ".join(dict.fromkeys(f"{100 * x:.0f}" for x in (shares.min(), shares.max())))
     return [
         f"The potential accepted {span} % of the "
-        f"surrogate's stretches of {header.steps} steps (limit {100 * LEAST_ACCEPTANCE:.0f} %)."
+        f"surrogate's stretches of {header.steps} steps ({100 * LEAST_ACCEPTANCE:.0f} % are needed)."
     ]
 
 

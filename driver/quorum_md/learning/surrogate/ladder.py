@@ -79,6 +79,7 @@ class _Learning:
     def run(self) -> None:
         plan = self._plan
         if not plan.n_labels:
+            self._log("surrogate: labelling rattled copies of the structure")
             self._size_rounds()
             self._label("rattled frames", 0.2, StateLabels.rattle)
             self._keep_labels()
