@@ -276,8 +276,8 @@ def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
     shares = rows["columns"][-1, :, header.columns.index(ACCEPTED)] / len(rows)
     span = " to ".join(dict.fromkeys(f"{100 * x:.0f}" for x in (shares.min(), shares.max())))
     return [
-        f"The potential accepted {span} % of the "
-        f"surrogate's stretches of {header.steps} steps ({100 * LEAST_ACCEPTANCE:.0f} % are needed)."
+        f"The potential accepted {span} % of the surrogate's stretches of {header.steps} steps "
+        f"({100 * LEAST_ACCEPTANCE:.0f} % are needed)."
     ]
 
 
