@@ -20,8 +20,8 @@ from made_up_phases import Alone, K
 from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample, ignore_deficits
 
 from quorum_md.cli import main
-from quorum_md.learning.common import fitter
-from quorum_md.learning.diagrams import cell_loop, cell_runs, free_energies, loop, start
+from quorum_md.learning.common import fitter, short_runs
+from quorum_md.learning.diagrams import cell_loop, free_energies, loop, start
 from quorum_md.models.dft import jobs, labeller
 from quorum_md.models.potential import find_model
 from quorum_md.phases import run
@@ -123,7 +123,7 @@ def draw_short_run(_, name, phase, atoms, kelvin, pressure_GPa, seed):
     frames = [atoms.copy() for _ in range(6)]
     for number, frame in enumerate(frames):
         frame.rattle(0.1, seed + number)
-    return cell_runs.Outcome(frames, False, phase.is_melt or kelvin < 1600)
+    return short_runs.Outcome(frames, False, phase.is_melt or kelvin < 1600)
 
 
 def install(monkeypatch, models, dft):
@@ -149,7 +149,7 @@ def install(monkeypatch, models, dft):
     for module in (cell_loop, fitter):
         monkeypatch.setattr(module, "load_potential", lambda _: Committee())
     monkeypatch.setattr(cell_loop, "atoms_by_time", lambda *_: (32, 60.0))
-    monkeypatch.setattr(cell_runs.ShortRuns, "_run", draw_short_run)
+    monkeypatch.setattr(short_runs.ShortRuns, "_run", draw_short_run)
     monkeypatch.setattr(free_energies, "run_as_child", lambda path, *_: run(str(path), Alone()))
     monkeypatch.setattr(phase_cells, "sample_of", drawn_sample)
     monkeypatch.setattr(correction, "measure_deficits", ignore_deficits)

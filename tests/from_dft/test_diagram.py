@@ -34,9 +34,9 @@ from quorum_md.learning.common.cells import (
     with_collisions,
 )
 from quorum_md.learning.common.fitter import Fitter, judges
+from quorum_md.learning.common.phase_cells import Cells
 from quorum_md.learning.common.tables import make_reference
 from quorum_md.learning.diagrams import report
-from quorum_md.learning.diagrams.cells import Cells
 from quorum_md.learning.diagrams.crystals import Static
 from quorum_md.learning.diagrams.free_energies import FreeEnergies, NoDiagram
 from quorum_md.learning.diagrams.input import RunTable, read_diagram

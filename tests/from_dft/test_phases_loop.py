@@ -20,7 +20,7 @@ from test_phases_pseudo_binary import SALT, make_salts, use_salts
 
 from described_keys import undescribed
 from quorum_md.cli import main
-from quorum_md.learning.diagrams.cell_runs import ShortRuns
+from quorum_md.learning.common.short_runs import ShortRuns
 from quorum_md.learning.diagrams.free_energies import NoDiagram, check_transitions
 from quorum_md.phases import run
 from quorum_md.phases.fit.fitted_diagram import read_fitted_diagram

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ase import Atoms
 
@@ -14,7 +15,7 @@ from ..errors import QuorumError
 from ..runs.departures import outside_data
 from ..units import LAMMPS_UNITS
 from .collapse import HALT, CollapseError, CollapseGuard
-from .plugin import renew
+from .plugin import announce, renew
 from .potential import ForceField
 from .process import ServedRun, can_serve, first_error, is_from_outside, start, steps_in, watch
 from .scripts import path_word
@@ -37,6 +38,20 @@ def integrator(freedom: str, pressure: object, time: str, kelvin: object, more: 
     if freedom == "fixed":
         return "nve"
     return f"nph {_KEYWORDS[freedom].format(f'{pressure} {pressure} {time}')} ptemp {kelvin} {more}"
+
+
+def _run_in_process(comm: Any, folder: Path, script: Path, log: Path, output: Path) -> int:
+    """Run a script by the Python module of LAMMPS; return the exit code that `lmp` would have."""
+    from lammps import lammps
+
+    announce()
+    words = ["-log", str(log), "-screen", str(output), "-nocite"]
+    with contextlib.chdir(folder), contextlib.closing(lammps(comm=comm, cmdargs=words)) as instance:
+        try:
+            instance.file(str(script))
+        except Exception:  # noqa: BLE001 - LAMMPS raises the plain class, and prints the error
+            return 1
+    return 0
 
 
 class Limits(NamedTuple):
@@ -71,6 +86,7 @@ class PlainRun:
     swaps: str = ""  # the command of a fix that swaps atoms
     limits: Limits | None = None  # with them, the log has the energies of the members
     has_forces: bool = False  # frames have the forces of the potential, and rows its virial
+    comm: Any = None  # MPI communicator of a rank, which may not start another program of MPI
 
     def run(self, title: str, ranks: int = 1) -> Change:
         """Run LAMMPS; returns the reason if the dynamics fail or are halted.
@@ -105,6 +121,8 @@ class PlainRun:
         )
         if self.potential.has_model:
             renew()
+        if self.comm:
+            return _run_in_process(self.comm, root, source, log, output)
         is_plain = ranks == 1 and not self.potential.table.arguments
         process = (
             ServedRun(root, source, log, output)

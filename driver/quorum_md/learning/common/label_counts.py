@@ -7,7 +7,7 @@ from ...errors import QuorumError
 
 # A fit takes about a minute. Labels are added while they cost no more than a few fits. The limits
 # lie between the usual times of potentials and of DFT, so that a clock seldom decides.
-_LABELS_UP_TO_S = {10.0: 200, 100.0: 48}
+_LABELS_UP_TO_S = {10.0: 200, 30.0: 48}
 FEWEST_LABELS = 12
 _MOST_ATOMS = 40_000  # in the labels of a round, as the time of a fit grows with them
 _FILE = "label_count.json"

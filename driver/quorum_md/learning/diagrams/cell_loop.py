@@ -21,16 +21,15 @@ from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.selection import Search
 from ...structures.read import read_frames
 from ...verification.single_points import BatchPlan
-from ..common.cells import COLLIDING, MIXED, USUAL_ATOMS, has_order
+from ..common.cells import COLLIDING, USUAL_ATOMS, has_order
 from ..common.fitter import Fitter
-from ..common.loop import Loop, largest_spread_eV, model_of
+from ..common.label_counts import keep_label_count, read_label_count
+from ..common.loop import Loop, model_of
+from ..common.phase_cells import Cells, Static, list_static_fractions, n_first_of
+from ..common.short_runs import AROUND, RoundSize, ShortRuns
 from ..common.tables import describe_coverage
-from .cell_runs import ShortRuns, n_runs_of
-from .cells import Cells, DiagramLabels, atoms_by_time, n_first_of, stiffness_eV_A2
 from .crystals import (
-    Static,
     check_shapes,
-    list_static_fractions,
     read_file_moments,
     static_crystals,
     submit_volumes,
@@ -39,6 +38,7 @@ from .free_energies import (
     read_widened_fractions,
 )
 from .input import DiagramFile, system_for, with_phases
+from .labels import DiagramLabels, atoms_by_time
 from .state import (
     DiagramRounds,
     Round,
@@ -49,10 +49,9 @@ if TYPE_CHECKING:
     from ...models import Potential
 
 WANTED = "wanted.extxyz"
-AROUND = 0.87, 1.13  # range of the short runs, over a melting point that is guessed or found
-OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
 _OF_STATIC, _OF_UNITS = 7, 4  # calculations for the volume of a crystal, and for the units
 _OF_SHAPES = 2  # calculations for the test of the k-points by two cells of a crystal
+_PART_OF_BUDGET = 1 / 3  # that the runs of one round may take for further labels
 _CELLS_OF_SOLUTION = 10  # small cells of the verification, as a rule
 
 
@@ -135,9 +134,16 @@ class CellLoop(Loop):
             n_small += n_first_of(phase) + n_cells * (
                 self.settings.dft.single_points + plan.n_spare
             )
-            n_small += 2 * n_runs_of(phase, system.pressures_GPa, self.state.is_quick)
+            n_small += self.round_size.count_labels(phase)
             n_finer += n_cells * plan.n_finer
         return n_static, n_small, n_finer
+
+    @property
+    def round_size(self) -> RoundSize:
+        """The size of a round of short runs, by the time of the first calculations."""
+        n_allowed = int(_PART_OF_BUDGET * self.settings.dft.budget)
+        n_labels = min(read_label_count(self.file.folder), n_allowed)
+        return RoundSize(self.system, self.state.is_quick, n_labels)
 
     @cached_property
     def statics(self) -> list[Static]:
@@ -181,6 +187,7 @@ class CellLoop(Loop):
         if not (self.reference.is_queued and self.reference.k_length_A):
             results = self.labels.compute_all(self.build_near_structures())
         n_atoms, seconds = atoms_by_time(results, self.labels)
+        keep_label_count(self.file.folder, seconds, self.settings.dft.atoms or n_atoms)
         self.state.n_atoms = n_atoms
         self.state.is_quick = n_atoms > USUAL_ATOMS
         self.state.save()
@@ -204,16 +211,14 @@ class CellLoop(Loop):
         ]
 
     def short_runs(self, number: int, potential: Potential) -> ShortRuns:
-        frames, model = self.frames(), model_of(self.file.folder, number)
-        usual = [
-            x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
-        ]
-        limits = potential.n_members, largest_spread_eV(potential, usual), stiffness_eV_A2(frames)
+        model = model_of(self.file.folder, number)
         cells = self.cells()
         for earlier in range(1, number + 1):
             cells.widened |= read_widened_fractions(model_of(self.file.folder, earlier).parent)
         n_ranks = settle_ranks(self.settings.run.ranks)
-        return ShortRuns(cells, model, *limits, n_ranks, self.in_time)
+        return ShortRuns.from_fit(
+            cells, model, potential, self.frames(), in_time=self.in_time, n_at_once=n_ranks
+        )
 
     def wanted(self, number: int) -> list[Atoms]:
         """The new structures of a round. After a verification costly DFT has given enough,
@@ -227,7 +232,7 @@ class CellLoop(Loop):
         range_K = self.choose_range_of_runs_K(state.last)
         logger.info("  short runs of small cells from {:.0f} to {:.0f} K".format(*range_K))
         runs = self.short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
-        structures = runs.structures(range_K, self.frames(), state.is_quick, rng)
+        structures = runs.structures(range_K, self.frames(), self.round_size, rng)
         for atoms in structures:
             atoms.info["round"] = number
         has_failed = state.last.has_diagram and not state.last.n_points

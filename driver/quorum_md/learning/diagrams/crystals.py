@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from ase import Atoms
@@ -20,8 +20,9 @@ from ...phases.system.system import System
 from ...units import EV_A3_GPA
 from ...verification.cells import with_volume
 from ...verification.phase_cells import Start, filled, small_starts
-from ..common.cells import USUAL_ATOMS, Distances, arranged, neighbour_distances_A, scaled
+from ..common.cells import USUAL_ATOMS, arranged, neighbour_distances_A, scaled
 from ..common.labels import BaseLabels, lowest_enthalpy
+from ..common.phase_cells import Static, list_static_fractions
 from .input import DiagramFile
 
 # --------------------------------------------------------------------------------------------------
@@ -92,24 +93,9 @@ _AROUND_GIVEN = range(-4, 5)
 _AROUND_GUESS = range(-10, 7)
 
 
-class Static(NamedTuple):
-    """A perfect crystal of one composition at its least enthalpy."""
-
-    phase: Phase
-    fraction: float
-    volumes_A3: list[float]  # per atom, at the lowest and the highest pressure
-    bulk_energy_eV: float  # bulk modulus times volume, per atom
-    distances_A: Distances  # at the lowest pressure
-
-
 def static_crystals(system: System, labels: BaseLabels) -> list[Static]:
     """Each crystal, and both ends of a solution; raises `NeedsPerson` if DFT seems wrong."""
     return [_static(*crystal, system, labels) for crystal in _list_crystals(system)]
-
-
-def list_static_fractions(phase: Phase) -> list[float]:
-    """Return both ends of a solution, or the x of a perfect crystal."""
-    return [phase.stoichiometry] if phase.has_own_sites else [*phase.fractions]
 
 
 def _list_crystals(system: System) -> list[tuple[Phase, float, Atoms]]:

@@ -35,10 +35,10 @@ from ..common.cells import USUAL_ATOMS
 from ..common.fitter import Fitter
 from ..common.labels import is_held_out
 from ..common.loop import MET
+from ..common.phase_cells import Static, n_first_of
+from ..common.short_runs import RoundSize
 from ..common.tables import make_reference
-from .cell_runs import n_runs_of
-from .cells import n_first_of
-from .crystals import Static, build_two_shapes, build_volume_scan, check_shapes
+from .crystals import build_two_shapes, build_volume_scan, check_shapes
 from .input import DiagramFile, make_start_file
 from .loop import DiagramLoop
 from .state import NEEDS_DATA, Round
@@ -123,7 +123,7 @@ class ExploredLoop(DiagramLoop):
     def _choose_frames(self, phase: Phase) -> list[Atoms]:
         """Return frames of the cheap model's newest runs of a phase, across its compositions."""
         name = phase.name
-        n_wanted = 2 * n_runs_of(phase, self.system.pressures_GPa, is_quick=False)
+        n_wanted = RoundSize(self.system).count_labels(phase)
         frames: list[Atoms] = []
         for number in range(len(self.explorer.state.rounds), 1, -1):
             if len(frames) < n_wanted:
@@ -131,7 +131,7 @@ class ExploredLoop(DiagramLoop):
                 frames += [x for x in wanted if x.info["config_type"] == name]
         places = np.linspace(0, len(frames) - 1, min(n_wanted, len(frames))).round().astype(int)
         cells = self.cells()
-        chosen = [cells.for_dft(frames[k], name) for k in places]
+        chosen = [cells.for_teacher(frames[k], name) for k in places]
         for number, (atoms, k) in enumerate(zip(chosen, places, strict=True)):
             atoms.info["temperature_K"] = frames[k].info["temperature_K"]
             atoms.info["held_out"] = number % _HELD_OUT == 1
@@ -259,11 +259,13 @@ def adopt_folder(file: DiagramFile) -> None:
         return
     logger.info(sentence)
     moving = file.folder / _MOVING
-    own = "diagram.json labels.extxyz training.extxyz dft search round-* former-* free_energy.*"
+    own = "diagram.json label_count.json labels.extxyz training.extxyz dft search round-* former-*"
     with writing(moving, CONTINUE):
         moving.mkdir(exist_ok=True)
         for path in [
-            x for pattern in (*own.split(), "anchored.*") for x in file.folder.glob(pattern)
+            x
+            for pattern in (*own.split(), "free_energy.*", "anchored.*")
+            for x in file.folder.glob(pattern)
         ]:
             path.rename(moving / path.name)
         moving.rename(make_start_file(file).folder)

@@ -33,8 +33,8 @@ from ...units import BOLTZMANN_EV_K
 from ...verification import Verified
 from ..common.committee import OF_COMMITTEE
 from ..common.loop import FILE
+from ..common.phase_cells import Static
 from ..common.programs import time_limit
-from .crystals import Static
 from .input import DiagramFile, text_for_committee
 from .state import Fit
 

@@ -36,8 +36,8 @@ from ..common.cells import HALTED
 from ..common.committee import KNOWN
 from ..common.fitter import judges
 from ..common.loop import FILE, model_of, set_aside
-from .cell_loop import AROUND, OF_BINARY, WANTED, CellLoop
-from .cell_runs import n_runs_of
+from ..common.short_runs import AROUND, OF_BINARY, find_outer_meltings_K
+from .cell_loop import WANTED, CellLoop
 from .fits import GAIN, excess_of, fits_of
 from .free_energies import (
     FreeEnergies,
@@ -154,7 +154,9 @@ class DiagramLoop(CellLoop):
         potential = self.make_fitter().fit_round(number, self.frames())
         guesses_K, range_K = self._temperatures(number, potential)
         n_halted = sum(x.info["config_type"].endswith(HALTED) for x in wanted)
-        halted_part = 2 * n_halted / max(len(wanted) + n_halted, 1)
+        halted_part = n_halted / max(
+            n_halted + (len(wanted) - n_halted) / self.round_size.n_frames, 1
+        )
         held_out = [x for x in self.frames() if judges(x, number)]
         fits = fits_of(potential, held_out, [*self.settings.phases])
         entry = Round(self.labels.n_done, range_K, guesses_K, fits, halted_part)
@@ -175,11 +177,7 @@ class DiagramLoop(CellLoop):
         before_K = rounds[-1].guesses_K if rounds else []
         runs = self.short_runs(number, potential)
         guesses_K = runs.melting_guesses_K(before_K, self.rng(number, 1))
-        highest_K: dict[float, float] = {}  # of the crystals of each composition
-        for static, kelvin in zip(self.statics, guesses_K, strict=True):
-            if not static.phase.has_swaps_at(static.fraction):
-                highest_K[static.fraction] = max(kelvin, highest_K.get(static.fraction, 0.0))
-        ends_K = min(highest_K.values()), max(highest_K.values())
+        ends_K = find_outer_meltings_K(self.statics, guesses_K)
         if self.system.axis:
             return guesses_K, [*map(nearest_rung_K, np.multiply(ends_K, OF_BINARY))]
         return guesses_K, [float(f"{kelvin:.3g}") for kelvin in np.multiply(ends_K, AROUND)]
@@ -190,9 +188,7 @@ class DiagramLoop(CellLoop):
         if not rounds:
             return False
         poor = rounds[max((k for k, x in enumerate(rounds) if x.has_diagram), default=0) :]
-        n_round = sum(
-            2 * n_runs_of(x, self.system.pressures_GPa, self.state.is_quick) for x in phases
-        )
+        n_round = sum(map(self.round_size.count_labels, phases))
         is_last = self.labels.n_left < n_round + 2 * self.settings.dft.single_points
         if is_last or len(poor) >= _MOST_POOR:
             return True

@@ -21,7 +21,7 @@ from ...verification.phase_cells import SmallCells
 from ...verification.single_points import BatchPlan
 from ...verification.transitions import DiagramStudy, other_points
 from ..common.labels import BaseLabels, fill
-from .cells import Cells
+from ..common.phase_cells import Cells
 from .free_energies import find_goal
 
 # doubts that a fit to the single points answers

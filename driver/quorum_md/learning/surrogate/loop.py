@@ -8,12 +8,14 @@ phases/fcc/                        the runs of the last surrogate, and their lin
 from __future__ import annotations
 
 import contextlib
-import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+from ase import Atoms
+from numpy.random import Generator
 
 from ...base.checks import duration_s
 from ...base.files import CONTINUE, Stop, lock, writing
@@ -26,27 +28,24 @@ from ...models.dft.labeller import OutOfTime
 from ...phases.blocks.store import Store
 from ...phases.execution.preparation import checked
 from ...phases.execution.surrogate_runner import SurrogateRunner
-from ...phases.fit.fitted_diagram import FittedDiagram, read_fitted_diagram
+from ...phases.fit.fitted_diagram import read_fitted_diagram
 from ...phases.planning.links import find_fault_of_surrogate, list_losses_by_surrogate
 from ...phases.planning.ranges import begin_search_at, choose_first_middle_K
 from ...phases.sampling.box import JobContext
 from ...phases.system.choices import read_choices
 from ...phases.system.facts import FACTS
-from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.input import OutputTable, PhasesFile, RunTable
 from ...phases.system.surrogate_rounds import FOLDER as SURROGATE_FOLDER
 from ...phases.system.surrogate_rounds import SurrogateRounds
 from ...phases.system.system import System, system_with
 from ...structures.read import read_frames
 from ...structures.write import write_frames
-from ...verification.phase_cells import small_starts
-from ..common.cells import USUAL_ATOMS
 from ..common.fitter import Fitter
 from ..common.labels import LABELS
 from ..common.loop import LOCK, FittingLoop, build_plugin, model_of
 from ..common.tables import ChoosingCommitteeTable, StartTable
-from .cell_runs import CellRunner
-from .labels import Sampler
+from .labels import Teacher, draw_boxes, label_structures
+from .sampler import Sampler, is_first
 
 # The members of a surrogate are never used, so it has the fewest that a fit allows.
 _COMMITTEE = ChoosingCommitteeTable(members=16)
@@ -127,7 +126,7 @@ class SurrogateLoop(FittingLoop):
         self._locks.close()
 
     def step(self) -> list[str]:
-        if self.rounds.fault or not self.rounds.n_fitted:
+        while self.rounds.fault or not self.rounds.n_fitted:
             self._label()
             self._on_first(self._fit_round)
         model = model_of(self.file.folder, self.rounds.n_fitted)
@@ -163,8 +162,8 @@ class SurrogateLoop(FittingLoop):
         """Fit a surrogate to further labels, and set aside the runs of the former one."""
         rounds = self.rounds
         number = rounds.n_fitted + 1
-        paths = [model_of(self.file.folder, k + 1).with_name(LABELS) for k in range(number)]
-        frames = [atoms for path in paths for atoms in read_frames(path)]
+        frames = self._read_labels(number)
+        newest = read_frames(model_of(self.file.folder, number).with_name(LABELS))
         fitter = Fitter(
             self.file,
             partial(self.fit_to, last_layer=True, threads=1),
@@ -180,8 +179,13 @@ class SurrogateLoop(FittingLoop):
             with writing(former, CONTINUE):
                 former.mkdir(exist_ok=True)
                 facts.parent.rename(former / facts.parent.name)
-        self.rounds = replace(rounds, n_fitted=number, fault="")
+        fault = "the surrogate has to learn from runs" if any(map(is_first, newest)) else ""
+        self.rounds = replace(rounds, n_fitted=number, fault=fault)
         self.rounds.write(self._input.folder)
+
+    def _read_labels(self, n_rounds: int) -> list[Atoms]:
+        paths = (model_of(self.file.folder, k + 1).with_name(LABELS) for k in range(n_rounds))
+        return [atoms for path in paths for atoms in read_frames(path)]
 
     def _label(self) -> None:
         """Let all ranks make the labels of the next round, unless these are there."""
@@ -191,66 +195,78 @@ class SurrogateLoop(FittingLoop):
             self.log(f"another fit follows, as {self.rounds.fault}")
         if self._world.bcast(path.exists()):
             return
-        system = self._system
-        if number > 1:
-            system = system_with(self._input, self._world.bcast(read_choices(self._input.folder)))
-        is_refit_here = number > 1 and self._world.rank == 0
-        earlier = read_fitted_diagram(self._input.path) if is_refit_here else None
-        self.log(f"short runs of {self._potential.name} in small cells, for its surrogate")
-        with self._stop, self._open_runner(system) as runner:
-            team = Team(self._world, runner, self._stop)
+        choices = self._world.bcast(read_choices(self._input.folder))
+        system = (
+            system_with(self._input, choices) if choices.middles_K or number > 2 else self._system
+        )
+        self.log(f"{self._potential.name} labels small cells for its surrogate")
+        with self._stop, self._open_teacher(system) as teacher:
+            team = Team(self._world, teacher, self._stop)
 
             def lead() -> SurrogateRounds:
-                sampler = Sampler(team, runner, self.rng(number))
-                self._sample(sampler, system, earlier)
-                self._keep_labels(sampler, system, path)
+                known = self._read_labels(number - 1)
+                options = self.file.folder, known, self._alone, self._stop.check
+                sampler = Sampler(team, _add_candidates(system), *options)
+                results = self._sample(sampler, teacher, system)
+                names = (phase.name for phase in sampler.system.phases)
+                self.rounds.may_have_charges = sampler.has_order and not system.axis
+                self.rounds.phases = (*dict.fromkeys([*self.rounds.phases, *names]),)
+                self.rounds.write(self._input.folder)
+                with writing(path.parent, CONTINUE):
+                    path.parent.mkdir(exist_ok=True)
+                write_frames(path, results)
                 return self.rounds
 
             self.rounds = team.lead(lead)
 
     @contextlib.contextmanager
-    def _open_runner(self, system: System) -> Iterator[CellRunner]:
-        """Yield the small cells of all phases and candidates, with the potential on this rank."""
-        phases = *system.phases, *system.candidates
-        tables = {phase.name: phase.table for phase in phases}
-        file = replace(system.file, settings=replace(system.file.settings, phases=tables))
-        starts = small_starts(replace(system, file=file, phases=phases), USUAL_ATOMS, is_tight=True)
+    def _open_teacher(self, system: System) -> Iterator[Teacher]:
+        """Yield the potential on this rank, for all phases and candidates."""
         with trial_log(system.file) as log, contextlib.chdir(system.file.root):
             options = self._alone, lambda _: self._stop.check()
             contexts = {
                 phase.name: JobContext(system, self._potential, Store(system, phase), *options)
-                for phase in phases
+                for phase in (*system.phases, *system.candidates)
             }
-            yield CellRunner(contexts, starts, log)
+            yield Teacher(contexts, log)
 
-    def _sample(self, sampler: Sampler, system: System, earlier: FittedDiagram | None) -> None:
-        """Collect the potential's results for short runs, and for the links of the last round."""
-        if not system.finds_range or (earlier and earlier.transitions):
-            sampler.sample(*system.temperatures_K)
-        elif earlier:  # its range has moved towards the melting point, but may not have reached it
-            low_K, high_K = system.temperatures_K
-            guesses_K = {phase.name: math.sqrt(low_K * high_K) for phase in system.phases}
-            ends_K = low_K, high_K, *sampler.heat(guesses_K)
-            sampler.sample(min(ends_K), max(ends_K))
+    def _sample(self, sampler: Sampler, teacher: Teacher, system: System) -> list[Atoms]:
+        """Return the labels of small cells, and of any links of the last surrogate."""
+        rng = self.rng(self.rounds.n_fitted + 1)
+        has_runs = any(self._input.folder.glob(f"*/{FACTS}"))
+        earlier = read_fitted_diagram(self._input.path) if has_runs else None
+        if sampler.new_phases:
+            results = sampler.label_first(rng)
         else:
-            energies_eV = {name: facts["bulk_energy_eV"] for name, facts in self._facts.items()}
-            guesses_K = {name: guess_of_melting_K(x) for name, x in energies_eV.items()}
-            sampler.sample(*sampler.heat(guesses_K))
-        if earlier and list_losses_by_surrogate(earlier):
-            sampler.add_hot_melts(system.temperatures_K[1])
+            model = model_of(self.file.folder, self.rounds.n_fitted).resolve()
+            range_K = [*system.temperatures_K]
+            if system.finds_range and not (earlier and earlier.transitions):
+                range_K = self._guess_range_K(sampler, system, model, rng)
+            has_collapsed = bool(earlier and list_losses_by_surrogate(earlier))
+            results = sampler.label_runs(model, range_K, has_collapsed, rng)
         if earlier:
-            sampler.add_boxes({fit.name: [*fit.links.faults] for fit in earlier.fits if fit.links})
+            faults = {fit.name: [*fit.links.faults] for fit in earlier.fits if fit.links}
+            results += label_structures(sampler.team, draw_boxes(teacher, faults, rng))
+        return results
 
-    def _keep_labels(self, sampler: Sampler, system: System, path: Path) -> None:
-        """Write the labels, and what their runs have found about the phases."""
+    def _guess_range_K(
+        self, sampler: Sampler, system: System, model: Path, rng: Generator
+    ) -> list[float]:
+        """Return a range for short runs around rough melting points; a new run begins there."""
         folder = self._input.folder
-        if sampler.meltings_K and not read_choices(folder).middles_K:
-            begin_search_at(folder, choose_first_middle_K(system, [*sampler.meltings_K.values()]))
+        meltings_K = sampler.guess_meltings_K(model, rng)
+        ends_K = sampler.surround(meltings_K)
+        if read_choices(folder).middles_K:  # its range may not have reached the melting point
+            ends_K += system.temperatures_K
+        else:
+            begin_search_at(folder, choose_first_middle_K(system, meltings_K))
             self.log("beginning from {:g} to {:g} K".format(*read_choices(folder).temperatures_K))
-        names = (phase.name for phase in (*system.phases, *system.candidates))
-        self.rounds.may_have_charges = sampler.has_order and not system.axis
-        self.rounds.phases = (*dict.fromkeys([*self.rounds.phases, *names]),)
-        self.rounds.write(folder)
-        with writing(path.parent, CONTINUE):
-            path.parent.mkdir(exist_ok=True)
-        write_frames(path, sampler.results)
+        return [min(ends_K), max(ends_K)]
+
+
+def _add_candidates(system: System) -> System:
+    """Return a system whose phases include its candidates."""
+    phases = *system.phases, *system.candidates
+    tables = {phase.name: phase.table for phase in phases}
+    file = replace(system.file, settings=replace(system.file.settings, phases=tables))
+    return replace(system, file=file, phases=phases)

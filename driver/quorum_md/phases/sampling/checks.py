@@ -100,7 +100,7 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
             f"{phase.name}: has {growth:.2g} times the volume of {phase.table.file} at rest; check "
             "the lengths and the space group of that file, and the potential"
         )
-    bulk_energy_eV = _bulk_energy_eV(box)
+    bulk_energy_eV = measure_bulk_energy_eV(box)
     return {
         "bulk_energy_eV": bulk_energy_eV,
         "enthalpy_at_rest_eV": _estimate_least_enthalpy_eV(box, state, bulk_energy_eV),
@@ -113,7 +113,7 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
     }
 
 
-def _bulk_energy_eV(box: Box) -> float:
+def measure_bulk_energy_eV(box: Box) -> float:
     """The bulk modulus of a box at rest, times its volume per atom."""
     cell_A, pressures = box.cell_A, []
     for strain in (*_THERMAL_STRAINS, 0.0):

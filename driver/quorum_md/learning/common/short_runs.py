@@ -1,13 +1,17 @@
-"""Short runs of small cells in LAMMPS: new structures for DFT, and a guess of the melting point."""
+"""Short runs of a fitted model in small cells: new structures to label, and rough melting points.
+
+They serve a committee that learns from DFT, and a surrogate that learns from a potential.
+"""
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 from ase import Atoms
@@ -19,26 +23,32 @@ from ...lammps.cells import nearest_distance
 from ...lammps.plain_run import Limits, PlainRun
 from ...lammps.potential import force_field_of_model
 from ...lammps.stability import change_in_trajectory
+from ...models import Potential
 from ...phases.sampling.box import timestep_fs
 from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.phase import Phase
+from ...phases.system.system import System
 from ...structures.trajectory import Trajectory
 from ...verification.cells import swaps_of, with_volume
-from ..common.cells import FIRST, HALTED
-from ..common.committee import MELT, Conditions, lenient
-from .cells import Cells, with_elements_of
-from .crystals import Static
+from .cells import COLLIDING, FIRST, HALTED, MIXED
+from .committee import MELT, Conditions, lenient
+from .label_counts import FEWEST_LABELS
+from .loop import largest_spread_eV
+from .phase_cells import Cells, Static, stiffness_eV_A2, with_elements_of
 
 _STEPS, _STRIDE, _ANGLE, _MASS_DA = 1400, 20, 0.2, 40.0  # averages do not depend on the masses
-_TAKEN = 0.6, 1.0  # parts of a run after which a frame goes to DFT
+_FRAMES_OF_RUN = 2, 8  # fewest and most that are labelled
+_FIRST_PARTS = 0.6, 0.3  # of a run, after which it gives its first frame, for those two numbers
 _N_RUNS = {False: 3, True: 6}  # of a phase in a round, by `is_melt`, with dear DFT
 _HELD_OUT = 3  # one in so many runs judges the fits
 # the temperatures of the runs reach from these factors on the two ends of a range, by `is_melt`
 _BEYOND = {False: (0.95, 1.02), True: (1.05, 1.17)}
+AROUND = 0.87, 1.13  # range of the runs, over a melting point that is guessed or found
+OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
 _RETRY = 1.15  # factor on the temperature of a run that has left its phase
 _LEAST_TRIES = 3
 _SWELLING = 0.7  # relative change of the volume at which a run is halted
-_CLOSEST = 0.6  # least distance in a structure for DFT, over the least one in the crystals
+_CLOSEST = 0.6  # least distance in a structure to label, over the least one in the crystals
 # In so short a run a small crystal melts at about this factor on its melting point. The search for
 # that limit takes steps of the first factor, and ends within the second.
 _SUPERHEATING, _STRIDE_UP, _RESOLUTION, _MOST_STRIDES = 1.28, 1.3, 1.08, 6
@@ -53,6 +63,35 @@ class Outcome(NamedTuple):
 
 
 @dataclass(frozen=True)
+class RoundSize:
+    """The short runs of a round, and their labelled frames."""
+
+    system: System
+    is_quick: bool = False  # the teacher takes seconds, and so gets more runs
+    n_affordable: int = FEWEST_LABELS  # labels of a round, by `count_labels`
+
+    def count_runs(self, phase: Phase) -> int:
+        """Return the number of runs of a phase."""
+        has_pressures = len({*self.system.pressures_GPa}) > 1
+        factors = [5 / 3] * self.is_quick + [2] * phase.is_solution + [1.5] * has_pressures
+        return round(_N_RUNS[phase.is_melt] * float(np.prod(factors)))
+
+    @property
+    def n_runs(self) -> int:
+        """The runs of all phases."""
+        return sum(map(self.count_runs, self.system.phases))
+
+    @property
+    def n_frames(self) -> int:
+        """The labelled frames of each run."""
+        return int(np.clip(self.n_affordable // self.n_runs, *_FRAMES_OF_RUN))
+
+    def count_labels(self, phase: Phase) -> int:
+        """Return the number of labelled frames of a phase."""
+        return self.n_frames * self.count_runs(phase)
+
+
+@dataclass(frozen=True)
 class ShortRuns:
     """The runs of a committee, in a folder that is removed when they have served."""
 
@@ -61,8 +100,37 @@ class ShortRuns:
     n_members: int
     spread_eV: float  # of the members per atom, up to which a run is within the data
     stiffness_eV_A2: float
-    n_at_once: int
-    in_time: Callable[[], None]
+    in_time: Callable[[], None]  # raises `OutOfTime` at the time limit
+    n_at_once: int = 1  # processes of LAMMPS
+    comm: Any = None  # MPI communicator of one rank, which then runs LAMMPS in its own process
+
+    @classmethod
+    def from_fit(
+        cls,
+        cells: Cells,
+        model: Path,
+        potential: Potential,
+        frames: Sequence[Atoms],
+        **options: Any,
+    ) -> Self:
+        """Return the runs of a committee, within the limits of the `frames` that it has learned."""
+        usual = [
+            x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
+        ]
+        spread_eV = largest_spread_eV(potential, usual)
+        return cls(cells, model, potential.n_members, spread_eV, stiffness_eV_A2(frames), **options)
+
+    def _map(self, work: Callable[..., Any], tasks: Iterable[Sequence[Any]]) -> Iterator[Any]:
+        """Yield `work(*task)` for each task, and then remove the folder of the runs."""
+        if self.comm:
+            yield from (work(*task) for task in tasks)
+        else:
+            with ThreadPoolExecutor(self.n_at_once) as pool:
+                try:
+                    yield from pool.map(lambda task: work(*task), tasks)
+                finally:
+                    pool.shutdown(cancel_futures=True)
+        shutil.rmtree(self._folder, ignore_errors=True)
 
     @property
     def _folder(self) -> Path:
@@ -74,7 +142,9 @@ class ShortRuns:
         self.in_time()
         with writing(self._folder, CONTINUE):
             self._folder.mkdir(exist_ok=True)
-        elements = self.cells.system.file.settings.potential.elements
+        system = self.cells.system
+        present = {element for own in system.phases for element in own.counts}
+        elements = [x for x in system.file.settings.potential.elements if x in present]
         step_fs = timestep_fs(_MASS_DA, self.stiffness_eV_A2, _ANGLE)
         masses_Da = (_MASS_DA,) * len(elements)
         potential = force_field_of_model(self.model, self._folder, elements, step_fs, masses_Da)
@@ -96,6 +166,7 @@ class ShortRuns:
             may_flip=False,
             swaps=swaps_of(potential, atoms, phase.axis, kelvin, seed) if phase.is_solution else "",
             limits=Limits(self.n_members, spread_eV, _SWELLING),
+            comm=self.comm,
         )
         is_halted, dump = bool(run.run(phase.name)), run.stem.with_suffix(".dump")
         try:
@@ -106,10 +177,10 @@ class ShortRuns:
         has_held = not is_halted and not change_in_trajectory(dump, atoms, phase.is_melt, True)
         return Outcome(frames, is_halted, has_held)
 
-    # --- Structures for DFT -----------------------------------------------------------------------
+    # --- Structures to label ----------------------------------------------------------------------
 
     def structures(
-        self, range_K: Sequence[float], known: Sequence[Atoms], is_quick: bool, rng: Generator
+        self, range_K: Sequence[float], known: Sequence[Atoms], size: RoundSize, rng: Generator
     ) -> list[Atoms]:
         """Frames of all phases across a range. Melts begin as one of the `known` structures.
 
@@ -118,7 +189,7 @@ class ShortRuns:
         """
         tasks = []
         for phase in self.cells.system.phases:
-            n_runs = n_runs_of(phase, self.cells.system.pressures_GPa, is_quick)
+            n_runs = size.count_runs(phase)
             parts = (rng.permutation(n_runs) + rng.random(n_runs)) / n_runs
             kelvins = np.interp(parts, (0, 1), np.multiply(range_K, _BEYOND[phase.is_melt]))
             for k, (x, pressure_GPa) in enumerate(self.cells.states(phase, n_runs, rng)):
@@ -127,21 +198,15 @@ class ShortRuns:
                 tries_K = list_tries_K(kelvins[k], range_K, phase.is_melt)
                 tasks.append((k, phase, atoms, tries_K, pressure_GPa, _seed(rng)))
         structures: list[Atoms] = []
-        with (
-            ThreadPoolExecutor(self.n_at_once) as pool,
-            progress(len(tasks), "cells", "runs") as bar,
-        ):
-            try:
-                for frames in pool.map(lambda task: self._frames(*task), tasks):
-                    structures += frames
-                    bar.update()
-            finally:
-                pool.shutdown(cancel_futures=True)
-        shutil.rmtree(self._folder, ignore_errors=True)
+        with progress(len(tasks), "cells", "runs") as bar:
+            for frames in self._map(partial(self._frames, size.n_frames), tasks):
+                structures += frames
+                bar.update()
         return structures
 
     def _frames(
         self,
+        n_frames: int,
         number: int,
         phase: Phase,
         atoms: Atoms,
@@ -158,27 +223,28 @@ class ShortRuns:
         if outcome.is_halted:
             least_A = _CLOSEST * min(min(x.distances_A.values()) for x in self.cells.statics)
             sound = [x for x in outcome.frames[1:-1][-5:] if nearest_distance(x) > least_A]
-            return [self.cells.for_dft(x, phase.name + HALTED) for x in sound[-1:]]
+            return [self.cells.for_teacher(x, phase.name + HALTED) for x in sound[-1:]]
         last = len(outcome.frames) - 1
-        frames = [self.cells.for_dft(outcome.frames[round(x * last)], phase.name) for x in _TAKEN]
+        parts = np.linspace(np.interp(n_frames, _FRAMES_OF_RUN, _FIRST_PARTS), 1, n_frames)
+        chosen = (outcome.frames[round(part * last)] for part in parts)
+        frames = [self.cells.for_teacher(atoms, phase.name) for atoms in chosen]
         for frame in frames:
             frame.info |= {"held_out": number % _HELD_OUT == 1, "temperature_K": round(kelvin)}
         return frames
 
     # --- The melting point ------------------------------------------------------------------------
 
-    def melting_guesses_K(self, before_K: Sequence[float], rng: Generator) -> list[float]:
+    def melting_guesses_K(
+        self, before_K: Sequence[float], rng: Generator, statics: Sequence[Static] = ()
+    ) -> list[float]:
         """A melting point within some 15 % for each static crystal, from its superheating limit.
 
-        The search begins at the guesses `before_K`, if there are some.
+        The search begins at the guesses `before_K`, if there are some. `statics` selects crystals.
         """
-        statics = self.cells.statics
+        statics = statics or self.cells.statics
         before_K = before_K or [guess_of_melting_K(x.bulk_energy_eV) for x in statics]
         tasks = [(k, x, before_K[k], _seed(rng)) for k, x in enumerate(statics)]
-        with ThreadPoolExecutor(self.n_at_once) as pool:
-            guesses_K = [*pool.map(lambda task: self._guess_K(*task), tasks)]
-        shutil.rmtree(self._folder, ignore_errors=True)
-        return guesses_K
+        return [*self._map(self._guess_K, tasks)]
 
     def _guess_K(self, number: int, static: Static, guess_K: float, seed: int) -> float:
         phase, pressure_GPa = static.phase, self.cells.system.pressures_GPa[0]
@@ -196,10 +262,14 @@ class ShortRuns:
         return float(f"{kelvin / _SUPERHEATING:.3g}")
 
 
-def n_runs_of(phase: Phase, pressures_GPa: Sequence[float], is_quick: bool) -> int:
-    """The short runs of a phase in a round; each gives two structures."""
-    factors = [5 / 3] * is_quick + [2] * phase.is_solution + [1.5] * (len({*pressures_GPa}) > 1)
-    return round(_N_RUNS[phase.is_melt] * float(np.prod(factors)))
+def find_outer_meltings_K(statics: Sequence[Static], guesses_K: Sequence[float]) -> list[float]:
+    """Return the lowest and the highest melting point of the crystals that melt last at their x."""
+    highest_K: dict[float, float] = {}
+    for static, kelvin in zip(statics, guesses_K, strict=True):
+        if not static.phase.has_swaps_at(static.fraction):
+            highest_K[static.fraction] = max(kelvin, highest_K.get(static.fraction, 0.0))
+    kelvins = highest_K.values() or guesses_K
+    return [min(kelvins), max(kelvins)]
 
 
 def list_tries_K(first_K: float, range_K: Sequence[float], is_melt: bool) -> list[float]:

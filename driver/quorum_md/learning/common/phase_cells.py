@@ -1,32 +1,29 @@
-"""The small cells of all phases, at the volumes that DFT gives them, and their first structures."""
+"""The small cells of all phases, at the volumes that a teacher gives them, and their first frames.
+
+The teacher is the method that labels structures: DFT, or the potential that gets a surrogate.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from functools import cached_property
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ...errors import QuorumError
 from ...lammps.cells import sites_of
-from ...migrations.default_moments import DefaultMoments
-from ...models.dft.inputs import name_of
-from ...models.dft.jobs import OUTPUT, STAMP
 from ...models.dft.reference import Reference
-from ...models.dft.store import NAME
 from ...phases.system.phase import Phase
 from ...phases.system.system import System
 from ...verification.cells import with_volume
 from ...verification.phase_cells import Start, small_starts
-from ..common.cells import (
+from .cells import (
     COLLIDING,
     FIRST,
     MIXED,
     N_MIXED,
-    USUAL_ATOMS,
     Distances,
     arranged,
     disordered,
@@ -36,40 +33,26 @@ from ..common.cells import (
     packed_melts,
     with_collisions,
 )
-from ..common.labels import BaseLabels
-from .crystals import Static
 
-_QUICK_ATOMS, _QUICK_S = 64, 3.0
 _N_NEAR = 4  # cells whose atoms are displaced step by step, by which units are checked
 _N_FIRST = {False: 6, True: 10}  # structures of a phase, by `is_melt`; a solution has twice as many
 _REDRAWN = 0.5  # part of the sites of an alloy whose element is drawn at random
 _REACH = 2.0  # on the displacements of `disordered`, which makes those of a hot crystal
 
 
-class DiagramLabels(BaseLabels):
-    """The results of DFT for a phases.toml."""
+class Static(NamedTuple):
+    """A perfect crystal of one composition at its least enthalpy."""
 
-    only_kept = False  # nothing is calculated, not even to compare changed settings
+    phase: Phase
+    fraction: float
+    volumes_A3: list[float]  # per atom, at the lowest and the highest pressure
+    bulk_energy_eV: float  # bulk modulus times volume, per atom
+    distances_A: Distances  # at the lowest pressure
 
-    @cached_property
-    def default_moments(self) -> DefaultMoments:
-        """The results to which an earlier release gave magnetic moments by mistake."""
-        return DefaultMoments(self.labeller)
 
-    def compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
-        if not self.only_kept:
-            return super().compute_all(structures, n_spare)
-        self.store.describe_former(structures)
-        kept = {atoms.info[NAME]: atoms for atoms in map(self.default_moments.correct, self.frames)}
-        if {*self.labeller.missing(structures)} - kept.keys():
-            path = self.store.path
-            raise QuorumError(f"{path}: lacks results that were there; put it back from a copy")
-        return [kept[name] for name in map(name_of, structures) if name in kept]
-
-    def structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
-        settings = self.file.settings
-        files = [*(x.file for x in settings.phases.values()), *settings.search.files]
-        return files, lambda atoms: self.labeller.reference.prepare(atoms, {})
+def list_static_fractions(phase: Phase) -> list[float]:
+    """Return both ends of a solution, or the x of a perfect crystal."""
+    return [phase.stoichiometry] if phase.has_own_sites else [*phase.fractions]
 
 
 class Cells:
@@ -105,8 +88,8 @@ class Cells:
             atoms.numbers[redrawn] = rng.choice(atoms.numbers[own], len(redrawn))
         return with_volume(atoms, self.volume_A3(phase, fraction, pressure_GPa), phase.is_melt)
 
-    def for_dft(self, atoms: Atoms, kind: str) -> Atoms:
-        """A structure as DFT gets it. All of one phase have the same k-points."""
+    def for_teacher(self, atoms: Atoms, kind: str) -> Atoms:
+        """A structure as the teacher gets it. All of one phase have the same k-points."""
         phase = next(x for x in self.system.phases if x.name == kind.partition(":")[0])
         state = float(np.mean(phase.fractions)), self.system.pressures_GPa[1]
         cell = self.sites(phase, *state, np.random.default_rng(0))
@@ -123,7 +106,9 @@ class Cells:
         """A few structures of the first crystal, in which energies and forces tell each other."""
         phase, fraction = self.statics[0][:2]
         cell = self.sites(phase, fraction, self.system.pressures_GPa[0], rng)
-        return [self.for_dft(x, phase.name + FIRST) for x in near_structures(cell, _N_NEAR, rng)]
+        return [
+            self.for_teacher(x, phase.name + FIRST) for x in near_structures(cell, _N_NEAR, rng)
+        ]
 
     def first_structures(self, rng: Generator) -> Iterator[Atoms]:
         """Disordered crystals and packed melts, which need no committee."""
@@ -139,7 +124,7 @@ class Cells:
                 structures = disordered(cells, len(cells), rng, _REACH)
             for atoms, cell in zip(structures, cells, strict=True):
                 moved = atoms.get_scaled_positions(wrap=False) - cell.get_scaled_positions(False)
-                given = self.for_dft(atoms, phase.name + FIRST)
+                given = self.for_teacher(atoms, phase.name + FIRST)
                 if not phase.is_melt:
                     given.info["displaced_A"] = float((moved @ atoms.cell.array).std())
                 yield given
@@ -158,7 +143,7 @@ class Cells:
                 melts = mixed_melts(cells, distances_A, rng)
                 if kind == COLLIDING:
                     melts = [with_collisions(x, distances_A, rng) for x in melts]
-                structures += [self.for_dft(x, phase.name + kind) for x in melts]
+                structures += [self.for_teacher(x, phase.name + kind) for x in melts]
         return structures
 
     def molten_starts(self, frames: Sequence[Atoms]) -> dict[str, Start]:
@@ -204,15 +189,6 @@ def with_elements_of(sites: Atoms, melt: Atoms, rng: Generator) -> Atoms:
 def n_first_of(phase: Phase) -> int:
     """The number of first structures of a phase."""
     return _N_FIRST[phase.is_melt] * (2 if phase.is_solution else 1)
-
-
-def atoms_by_time(results: Sequence[Atoms], labels: BaseLabels) -> tuple[int, float]:
-    """The size of cell that suits the time of some calculations, and the shortest of these in s."""
-    folders = [labels.folder / atoms.info[NAME] for atoms in results]
-    pairs = [[folder / name for name in (STAMP, OUTPUT)] for folder in folders]
-    times_s = [b.stat().st_mtime - a.stat().st_mtime for a, b in pairs if a.exists() and b.exists()]
-    seconds = min(times_s, default=np.inf)
-    return _QUICK_ATOMS if seconds < _QUICK_S else USUAL_ATOMS, seconds
 
 
 def stiffness_eV_A2(frames: Sequence[Atoms]) -> float:
