@@ -17,7 +17,7 @@ from .surrogate_runs import NPT, OTHER, SWAPS, VARIABLE
 pytestmark = pytest.mark.slow
 HELD = "group held id 1\nfix hold held setforce 0 0 0\n"
 CASES = {
-    "ladder": ([400, 520], NPT.replace("AXES", "iso") + SWAPS, "iso", 1000, 1.0),
+    "ladder": ([400, 520], NPT.replace("AXES", "iso") + SWAPS, "iso", 1600, 1.0),
     "one state": ([450], HELD + NPT.replace("AXES", "z") + SWAPS, "z", 2500, 0.6),
 }
 NAMES = {"potential": "energy", "volume": "volume", "spread": "spread", "unlike": "unlike"}

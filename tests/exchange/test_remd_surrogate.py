@@ -119,7 +119,7 @@ def test_a_killed_run_resumes_to_the_same_rows_on_other_ranks(tmp_path, capsys):
     np.testing.assert_allclose(found["columns"][..., 1], kinetic_eV, rtol=1e-4)
     assert cli.main(["remd", str(whole / "run.toml"), "--status"]) == 0
     assert re.search(r"accepted \d+( to \d+)? % of the surrogate's", capsys.readouterr().out)
-    words = ["remd/records.h5", "--observable", "diffusion"]
+    words = ["remd/records.h5", "--observable", "spectrum:volume"]
     assert "follows atoms in time" in survey.ask(plan.Question(words, []), whole)["refusal"]
 
 

@@ -1,4 +1,4 @@
-"""Averages with sampling and model errors. Needs numpy, scipy and pymbar only."""
+"""Averages with sampling and model errors. Needs numpy and scipy only."""
 
 from .convergence import RunningAverage
 from .ensemble import (

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import logging
-import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 from itertools import pairwise
 from numbers import Real
 from typing import Any
@@ -18,6 +16,7 @@ from ..base.arrays import Array
 from ..base.checks import expect, one_of
 from ..errors import QuorumError
 from ..migrations.pickles import Restorable
+from .mbar import solve_mbar
 from .members import are_linear
 
 FrameRows = slice | NDArray[np.intp]  # frames by their numbers
@@ -64,9 +63,6 @@ def thermal_energy(kT_eV: float) -> float:
 
 
 # --- Weights of frames ----------------------------------------------------------------------------
-
-_SOLVED = 1e-9  # largest deviation from 1 of the sum of the weights in a state
-_POLISH = 30  # Newton steps, at most, from the free energies of pymbar to this accuracy
 
 
 @dataclass(frozen=True)
@@ -269,60 +265,14 @@ def mbar_weights(
     # Shifting a frame changes nothing, and shifting a state changes its free energy alone. Both
     # shifts avoid free energies that are small differences of large numbers.
     shift = u.min(axis=0)
-    u, target_u = u - shift, target_u - shift
-    u = u - u.mean(axis=1, keepdims=True)
+    target_u = target_u - shift
+    u -= shift
+    u -= u.mean(axis=1, keepdims=True)
     states, log_mixture = solve_mbar(u, counted)
     exponent = -target_u - log_mixture
     weights = np.exp(exponent - exponent.max())
     lengths = tuple(int(n) for n in number if n)
     return FrameWeights(weights, lengths, states, counted, changes_state=True)
-
-
-@lru_cache(2)  # all wanted temperatures share them: for the rows, and for those with positions
-def _find_free_energies(u: bytes, counts: tuple[int, ...]) -> Array:
-    """Return the reduced free energies (S,) of the states, from the bytes of u (S, n)."""
-    from pymbar import MBAR
-
-    energies = np.frombuffer(u).reshape(len(counts), -1)
-    return np.asarray(MBAR(energies, np.array(counts), relative_tolerance=1e-12).f_k)
-
-
-def solve_mbar(u: Array, counts: Array, free: Array | None = None) -> tuple[Array, Array]:
-    """Solve the MBAR equations for reduced energies u (S, n) and frames per state, counts (S,).
-
-    Args:
-        free: (S,) reduced free energies to start from, if good ones are known.
-
-    Returns:
-        Weights (n, S) of the frames in the states, and the logarithm (n,) of the density of the
-        mixture of all states.
-    """
-    logging.getLogger("pymbar").setLevel(logging.ERROR)  # its advice about jax
-    try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # pymbar hands its solver options unknown to scipy
-            if free is None and len(u) == 1:
-                free = np.zeros(1)
-            elif free is None:
-                free = _find_free_energies(np.asarray(u, float).tobytes(), (*map(int, counts),))
-            for _ in range(_POLISH):
-                exponent = free[:, None] - u
-                top = exponent.max(axis=0)
-                log_mixture = top + np.log(counts @ np.exp(exponent - top))
-                states = np.exp(exponent - log_mixture).T
-                sums = states.sum(axis=0)
-                if np.abs(sums - 1).max() < _SOLVED:
-                    return states, log_mixture
-                slope = np.diag(sums) - states.T @ states * counts
-                free = free - np.linalg.pinv(slope, rcond=1e-10) @ (sums - 1)
-        raise ArithmeticError(f"not solved after {_POLISH} steps")
-    except MemoryError:
-        raise
-    except Exception as error:  # pymbar raises many kinds
-        raise QuorumError(
-            f"reduced_energies: MBAR finds no free energies ({type(error).__name__}: {error}); if "
-            "the states hardly overlap, put others between them"
-        ) from error
 
 
 # --- A run and its committee ----------------------------------------------------------------------

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from ..averages.ensemble import solve_mbar
 from ..averages.expansion import spread
+from ..averages.mbar import solve_mbar
 from ..averages.origin import Origin
 from ..averages.result import Result
 from ..base.arrays import Array

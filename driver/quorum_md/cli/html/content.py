@@ -105,7 +105,7 @@ def span(numbers: Sequence[float], form: str = "g") -> str:
 # --------------------------------------------------------------------------------------------------
 # Versions of programs, checksums of files, and the texts of inputs.
 
-_PACKAGES = "numpy scipy ase pymbar torch metatomic-torch lammps ipi matplotlib".split()
+_PACKAGES = "numpy scipy ase torch metatomic-torch lammps ipi matplotlib".split()
 _PACKAGES += ["diep", "sevenn", "mace-torch", "chgnet"]  # foundation models that may stand for DFT
 
 

@@ -14,7 +14,7 @@ from itertools import combinations
 import numpy as np
 from ase import Atoms
 from numpy.random import Generator
-from scipy.special import erfcinv
+from scipy.special import erfc, erfcinv
 
 from ...averages.timeseries import variance_of_mean
 from ...base.files import CONTINUE, OutOfTime, Stop, writing
@@ -244,7 +244,9 @@ class _Learning:
         advice = f"take a box of at most {n_working} atoms, in a new folder"
         if least > _LEAST_SHARE:  # a smaller box would move as many atoms
             advice = "run this potential without a surrogate, in a new folder"
-        if acceptance < _HOPELESS_ACCEPTANCE:
+        # a short trial has not yet met the frames at which the chain sticks
+        lasting = float(erfc(scatter_kT * math.sqrt(plan.share) / 2))
+        if min(acceptance, lasting) < _HOPELESS_ACCEPTANCE:
             raise self._make_refusal(fact, advice)
         self._log(f"warning: the results may be doubtful, as {fact}; {advice}")
 
