@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from .averages import Result, reweight
     from .diagram import Diagram
     from .errors import QuorumError, UnfinishedError
+    from .exchange.from_python import replica_exchange
     from .learning import learn
     from .models import load_potential
     from .models.calibrate import calibrate
@@ -40,6 +41,7 @@ MODULES = {
     "learn": "learning",
     "load_potential": "models",
     "phase_diagram": "api",
+    "replica_exchange": "exchange.from_python",
     "score": "analysis.score",
     "select_frames": "analysis.select",
     "transport_of": "analysis.transport",
@@ -61,6 +63,7 @@ __all__ = [
     "load_runs",
     "locate",
     "phase_diagram",
+    "replica_exchange",
     "reweight",
     "score",
     "select_frames",

@@ -15,9 +15,9 @@ from ase import Atoms
 
 from .base.checks import expect
 from .base.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
-from .base.outputs import OutputFile
+from .base.generated_run_file import Tables, merge_tables, write_run_file
 from .base.progress_log import listening, logger
-from .base.run_file import format_run_file, has_teacher
+from .base.run_file import has_teacher
 from .base.tables import PathLike
 from .diagram import Diagram
 from .errors import QuorumError, UnfinishedError, warn
@@ -42,45 +42,7 @@ from .phases.system.input import PhaseTable, Ranks, read_phases, read_ranks
 # --------------------------------------------------------------------------------------------------
 # The run file that stands for the arguments of `phase_diagram`.
 
-Tables = dict[str, dict[str, Any]]  # of a run file, by title
-_HEADING = "Written by quorum_md.phase_diagram, which replaces it with each call."
 _CELLS = "quorum_cells"  # folder of the crystals that were given as `Atoms`
-_PATH_KEYS = ("file", "files", "molecule", "model", "script", "results")
-
-
-class _GeneratedRunFile(OutputFile):
-    """A run file that no user has written."""
-
-    holds = "a run file that phase_diagram wrote"
-    pattern = re.escape(f"# {_HEADING}").encode()
-
-
-def merge_tables(given: Tables, settings: Any) -> Tables:
-    """Return the tables of the arguments that are not None, with further `settings`."""
-    if not isinstance(settings, Mapping) or not all(
-        isinstance(x, Mapping) for x in settings.values()
-    ):
-        raise QuorumError(
-            f"settings: got {settings!r:.60}, expected keys by their table; write it like "
-            '{"run": {"atoms": 500}}'
-        )
-    tables: Tables = {}
-    for title, table in (*given.items(), *settings.items()):
-        for key, value in ((key, x) for key, x in table.items() if x is not None):
-            if key in tables.setdefault(title, {}):
-                raise QuorumError(f"settings: [{title}] {key} is an argument too; give it once")
-            tables[title][key] = _make_absolute(key, value)
-    return tables
-
-
-def _make_absolute(key: str, value: Any) -> Any:
-    """Return a value whose files are found from any folder."""
-    if isinstance(value, Mapping):
-        return {name: _make_absolute(name, x) for name, x in value.items()}
-    if key in _PATH_KEYS and isinstance(value, list | tuple):
-        return [_make_absolute(key, x) for x in value]
-    is_file = key in _PATH_KEYS and isinstance(value, str | os.PathLike) and os.path.isfile(value)
-    return os.path.abspath(value) if is_file else value
 
 
 def convert_phases(phases: Any, with_melt: bool) -> tuple[dict[str, Any], dict[str, bytes]]:
@@ -144,16 +106,6 @@ def _format_cell(name: str, atoms: Atoms) -> bytes:
     text = io.StringIO()
     ase.io.write(text, cell, format="extxyz")
     return text.getvalue().encode()
-
-
-def write_run_file(path: Path, tables: Tables, files: Mapping[str, bytes]) -> None:
-    """Write a run file, and beside it the `files` that it names. A user's own is not replaced."""
-    _GeneratedRunFile(path).write(format_run_file(_HEADING, tables))
-    for name, content in files.items():
-        place = path.parent / name
-        with writing(place, CONTINUE):
-            place.parent.mkdir(exist_ok=True)
-        write_atomically(place, content)
 
 
 # --------------------------------------------------------------------------------------------------
@@ -285,7 +237,7 @@ def _run_tables(
             del tables["search"]
         paths = [folder / name for name in ("phases.toml", *files)]
         former = {path: path.read_bytes() for path in paths if path.is_file()}
-        write_run_file(paths[0], tables, files)
+        write_run_file(paths[0], "phase_diagram", tables, files)
         try:
             return _run_file(str(paths[0]), ranks)
         except (UnfinishedError, NeedsPerson):
@@ -309,7 +261,7 @@ def _search(tables: Tables, folder: Path, ranks: Ranks | None) -> dict[str, Phas
         "folder": f"crystals-{sha256_of(find_model(model))[:8]}" if model else "crystals"
     }
     path = folder / "search.toml"
-    write_run_file(path, search, {})
+    write_run_file(path, "phase_diagram", search, {})
     ranks = ranks or read_ranks("ranks", tables.get("run", {}).get("ranks", 1))
     _run_child(str(path), ranks, only_searches=True)
     return read_finished_search(str(path)).phases

@@ -8,11 +8,13 @@ from .combination import combine
 from .loading import load_runs
 from .names import check_observable
 from .reports import report_of
+from .section_list import Sections
 from .sections import Section, average, averages_of
 from .transitions import Transition, locate
 
 __all__ = [
     "Section",
+    "Sections",
     "Transition",
     "average",
     "averages_of",

@@ -290,7 +290,7 @@ class LatticeMembers:
     ) -> tuple[_Prediction, Array]:
         """Return the mean result of two halves of the frames, and the noise (m,) of a member."""
         if self._occupied is None:
-            raise _RefusedError("the atoms do not swap on fixed sites")
+            raise _RefusedError("the frames are no crystal whose elements change places")
         lattice, arrangements = self._occupied
         sample, times = self._collect(steps, arrangements, run, observable)
         n_frames = sample.weights.sum() ** 2 / (sample.weights**2).sum()

@@ -2,11 +2,12 @@
 
 import os
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
+from ase import Atoms
 
 from ..base.reasons import Kind, Reason
 from ..base.tables import PathLike
@@ -28,6 +29,7 @@ from ..runs.pool import remove_bias
 from ..runs.read import Request, read_pool
 from ..runs.run import Bias, Run
 from ..runs.windows import are_windows, select_complete
+from .objects import as_file
 
 # --------------------------------------------------------------------------------------------------
 # The options --bias and --bias-unit: take a bias off runs.
@@ -169,7 +171,7 @@ _OF_FIRST_RUN: dict[str, Any] = {
 
 
 def load_runs(
-    *files: PathLike,
+    *files: PathLike | Sequence[Atoms],
     pool: Sequence[PathLike | Sequence[PathLike]] = (),
     each: str | None = None,
     every_state: bool = False,
@@ -179,7 +181,7 @@ def load_runs(
     bias: str | None = None,
     bias_unit: str | None = None,
     input_path: PathLike | None = None,
-    committee: Sequence[PathLike] = (),
+    committee: Sequence[PathLike] | Sequence[Atoms] = (),
     committee_unit: str = "hartree",
     member_columns: Sequence[str] = (),
     run_numbers: Sequence[int] = (),
@@ -194,7 +196,8 @@ def load_runs(
 
     Args:
         files: one run with its restarts: LAMMPS logs, an i-PI input or its properties, extended
-            XYZ, or a record, which may hold several runs.
+            XYZ or a list of `Atoms`, GPUMD's run.in, a trajectory of torch-sim, or a record, which
+            may hold several runs.
         pool: further runs, each as a file or as a list of files.
         each: "temperature", "pressure" or "potential": make a run of each that the files hold.
             "state" makes one of every stay at a temperature and a pressure, as `locate` needs.
@@ -206,8 +209,9 @@ def load_runs(
             is "COLVAR:metad.rbias" for metadynamics, and "COLVAR:opes.bias" for OPES.
         bias_unit: units of a COLVAR file whose PLUMED input is missing: "kj/mol,ps", say.
         input_path: the i-PI input that belongs to a file of properties.
-        committee: files with the members' energies: extras of i-PI, or logs of a rerun.
-        committee_unit: unit of those extras.
+        committee: files with the members' energies: extras of i-PI, logs of a rerun, scored frames
+            or a plain table.
+        committee_unit: unit of those extras or of that table.
         member_columns: columns or keys of the members' energies, if they are not found.
         run_numbers: the `run` commands of a LAMMPS log to use, from 1.
         all_replicas: use every replica of an i-PI input that samples the same state.
@@ -224,9 +228,9 @@ def load_runs(
     if not files and input_path is None:
         raise QuorumError("load_runs: got no file, expected a log, an i-PI input or a record")
     first = Request(
-        files=files,
+        files=_list_files(files),
         members=",".join(member_columns) or None,
-        committee=tuple(committee),
+        committee=_list_files(committee),
         input_path=input_path,
         temperature_K=temperature_K,
         runs=tuple(run_numbers) or None,
@@ -253,5 +257,11 @@ def load_runs(
     return vouch_for_settings(runs, [harmless] if isinstance(harmless, str) else harmless)
 
 
-def _list_files(run: PathLike | Sequence[PathLike]) -> tuple[PathLike, ...]:
-    return (run,) if isinstance(run, str | os.PathLike) else (*run,)
+def _list_files(given: Any) -> tuple[PathLike, ...]:
+    """Return one file or several as a tuple; a list of `Atoms` stands for a file."""
+    given = as_file(given)
+    is_list = isinstance(given, Iterable) and not isinstance(given, str | Atoms)
+    files = tuple(map(as_file, given)) if is_list else (given,)
+    if wrong := [x for x in files if not isinstance(x, str | os.PathLike)]:
+        raise QuorumError(f"load_runs: got {wrong[0]!r:.60}, expected a file or a list of Atoms")
+    return files

@@ -17,6 +17,7 @@ from ..averages.ensemble import reference_energies
 from ..averages.model_error import spread
 from ..averages.result import same_axes
 from ..averages.reweighting import Reweighted, unresolved
+from ..base.arrays import Array
 from ..base.reasons import (
     OF_MEMBERS,
     Kind,
@@ -24,15 +25,19 @@ from ..base.reasons import (
     verdict_of,
 )
 from ..errors import QuorumError
+from ..runs.member_trials import has_trials
 from ..runs.overlaps import state_in_words, state_of
 from ..runs.pool import check_models, find_pooling_problem
 from ..runs.run import ALLOWED_KT, Run, rms
+from ..runs.softening import find_soft_members
 
 _SIGMAS = 4.0  # a member's run contradicts the committee's beyond so many standard errors
 # Per atom; metals have about 1, and silicon 3.6. A larger excess is another zero of energy.
 _LATENT_HEATS_KT = 0.5, 5.0
 _HIGHER_ORDERS_KT = 2.5  # the most that they add to the energy per atom of one phase, over ε²
 _OF_REACH = Kind.HIGHER_ORDERS, Kind.UNRESOLVED_ORDER, Kind.FEW_EFFECTIVE_SAMPLES
+_BY_TRIALS = Kind.FAR_MEMBERS, *_OF_REACH
+_MOST_MISS = 0.5  # of the reweighted averages of members that have runs, over the model error
 
 
 class OwnAverage(NamedTuple):
@@ -160,6 +165,9 @@ def take_own_averages(
     model, uncorrected, noise = (x[()] for x in spread(members, centred))
     stale = unresolved(result.model_error, result.model_error_noise)
     notes = [x for x in result.notes if x not in stale]
+    if any(x.kind in _BY_TRIALS for x in reasons) and _confirms(run, result, own, model):
+        reasons = [x for x in reasons if x.kind not in _BY_TRIALS]
+        notes.append(f"the runs of {len(own)} members confirm the reweighting of the others")
     digests = [*result.origin.runs, *(x for average in own.values() for x in average.run.digests)]
     return replace(
         result,
@@ -174,6 +182,17 @@ def take_own_averages(
         origin=replace(result.origin, runs=(*digests,)),
         own_runs=(*own,),
     )
+
+
+def _confirms(
+    run: Run, result: Reweighted, own: Mapping[int, OwnAverage], model_error: Array
+) -> bool:
+    """Return whether reweighting has held for the members for which it is most in doubt."""
+    soft = find_soft_members(run, run.committee_run(), result)
+    if run.reference_name != "mean" or not has_trials(result, soft, [*own]):
+        return False
+    misses = np.array([average.result.mean - result.members[k] for k, average in own.items()])
+    return rms(misses) < _MOST_MISS * rms(model_error)
 
 
 def _check_axes(result: Reweighted, own: OwnAverage) -> None:

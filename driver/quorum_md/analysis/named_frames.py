@@ -1,10 +1,12 @@
-"""Judge the motion of a run by the trajectory that its log or input names, if none is given."""
+"""Use the trajectory that the log or the input of a run names, if none is given."""
 
 import glob
 import os
 import warnings
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from ase.data import chemical_symbols
 
@@ -13,10 +15,10 @@ from ..observables import Trajectory, compute_many
 from ..runs.relaxation import Relaxation
 from ..runs.run import Run
 from ..structures.beside import find_writing_logs
-from ..structures.scan import frame_format
+from ..structures.scan import frame_format, scan
 from .motion import Survey
 from .same_run import check_same_run
-from .trajectories import open_files
+from .trajectories import needs_positions, open_files
 
 _FOR_TYPES = chemical_symbols[1:]  # stand for the types of a dump that names no elements
 
@@ -43,6 +45,32 @@ def add_named_motions(run: Run) -> Run:
                     return run.with_note(f"the motion of the atoms is judged by {name}")
                 break
     return run
+
+
+def add_named_positions(runs: list[Run], observables: Sequence[str]) -> list[Run]:
+    """Return runs with the trajectories that their logs name, if an observable needs positions.
+
+    They stay as they are unless each names a file with all of its atoms.
+    """
+    first = runs[0]
+    is_needed = any(needs_positions(x) and not first.table.has(x) for x in observables)
+    if not is_needed or first.trajectories or first.n_beads > 1:
+        return runs
+    found = [next(filter(partial(_has_all_atoms, x), x.named_trajectories), "") for x in runs]
+    if not all(found):
+        return runs
+    return [
+        replace(run, trajectories=(name,)).with_note(f"the positions are those of {name}")
+        for run, name in zip(runs, found, strict=True)
+    ]
+
+
+def _has_all_atoms(run: Run, name: str) -> bool:
+    with suppress(QuorumError, StopIteration):
+        path = name if os.path.isfile(name) else next(glob.iglob(name))
+        if _is_own(path, run) and frame_format(path):
+            return next(scan(path, lambda _: None, "metal")).header.n_atoms == run.n_atoms
+    return False
 
 
 def _is_own(path: str, run: Run) -> bool:

@@ -139,7 +139,7 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
         runs = read_records(file)
         kelvins = sorted({run.temperature_K for run in runs})
         return report_of(averages_of(runs, observables, at_K=kelvins))
-    if kind != "LAMMPS" and Path(file).suffix != ".xml":
+    if kind not in ("LAMMPS", "GPUMD") and Path(file).suffix != ".xml":
         raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
     sections = averages_of(file, observables, each="temperature")
     notes = (note for x in sections for note in x.frames.notes)

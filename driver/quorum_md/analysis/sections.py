@@ -2,12 +2,14 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
+from ase import Atoms
 
 from ..averages.distance import describe_distances, name_members
 from ..averages.ensemble import reference_energies
@@ -25,11 +27,14 @@ from ..runs.lammps.thermo_names import ALIASES
 from ..runs.pool import check_pressure, pooled
 from ..runs.run import ALLOWED_KT, Run, name_function
 from ..units import BAR_GPA
+from .joined_columns import is_joined, join_observable
 from .loading import load_runs
 from .member_runs import OwnAverage, sort_by_driver, take_own_averages
-from .named_frames import add_named_motions
+from .named_frames import add_named_motions, add_named_positions
 from .names import check_known
+from .objects import ObservableLike, ObservablesLike, as_file, is_frames, name_observables
 from .per import Per
+from .section_list import Sections
 from .trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories, assign_files
 
 # --------------------------------------------------------------------------------------------------
@@ -106,7 +111,8 @@ def potential_sources(runs: Sequence[Run]) -> list[PotentialSource]:
 # --------------------------------------------------------------------------------------------------
 # Averages of runs by the names of observables: at each state, or for each potential.
 
-_SYNONYMS = ("PotEng", "potential"), ("Volume", "volume")  # columns of LAMMPS and of i-PI
+_SYNONYMS = ("PotEng", "potential", "energy"), ("Volume", "volume")  # of LAMMPS, i-PI and frames
+RunsLike = PathLike | Run | Sequence[Run] | Sequence[Atoms]
 Results = list[tuple[Observable, Reweighted]]
 
 
@@ -126,6 +132,12 @@ class Section(NamedTuple):
             return f"{self.pressure_GPa:g} GPa"
         return self.potential or f"{self.frames.temperature_K:g} K"
 
+    def __repr__(self) -> str:
+        return repr(Sections([self]))
+
+    def _repr_html_(self) -> str:
+        return Sections([self])._repr_html_()
+
     def result(self, name: str) -> Reweighted:
         """The average of one observable."""
         results = {observable.name: result for observable, result in self.results}
@@ -141,14 +153,14 @@ class _Group(NamedTuple):
     along: TrajectoryObservables | None  # observables that are computed from their positions
     potential: PotentialSource | None = None
     of_members: tuple[tuple[int, "_Group"], ...] = ()  # runs that single members drove
+    joined: Mapping[str, Sequence[Run]] | None = None  # the runs with a further column, by its name
 
 
-def average(run: PathLike | Run | Sequence[Run], observable: str, **options: Any) -> Reweighted:
+def average(run: RunsLike, observable: ObservableLike, **options: Any) -> Reweighted:
     """The average of one observable, with both errors and a verdict.
 
     Args:
-        run: a file that `quorum reweight` reads, or what `load_runs` returns.
-        observable: as in `averages_of`.
+        run, observable: as in `averages_of`.
         options: keywords of `averages_of`. With `at_K` or `at_GPa` give one number.
 
     Raises:
@@ -158,20 +170,21 @@ def average(run: PathLike | Run | Sequence[Run], observable: str, **options: Any
     names = [f"{x.name} at {section.name}" for section in sections for x, _ in section.results]
     if len(names) > 1:
         raise QuorumError(
-            f"{observable}: gives {len(names)} averages ({names[0]}, …), expected one; name one, "
+            f"{observable!s:.60}: gives {len(names)} averages ({names[0]}, …), expected one; name one, "
             "or call averages_of"
         )
     return sections[0].results[0][1]
 
 
 def averages_of(
-    runs: PathLike | Run | Sequence[Run],
-    observables: str | Sequence[str] = (),
+    runs: RunsLike,
+    observables: ObservablesLike = (),
     *,
     at_K: float | Sequence[float] = (),
     at_GPa: float | Sequence[float] = (),
     each: str | None = None,
-    trajectories: PathLike | Trajectory | TrajectoryFiles | Sequence[PathLike] = (),
+    trajectories: PathLike | Trajectory | TrajectoryFiles | Sequence[PathLike | Atoms] = (),
+    temperature_K: float | None = None,
     function: Callable[[Any], Any] | None = None,
     method: str = "auto",
     order: int = 1,
@@ -180,21 +193,24 @@ def averages_of(
     reading: Mapping[str, Any] | None = None,
     per_atom: bool = False,
     per_molecule: str | int | None = None,
-) -> list[Section]:
+) -> Sections:
     """Average observables over runs, as `quorum reweight` does.
 
     Args:
-        runs: a file that `quorum reweight` reads, or what `load_runs` returns. Runs are pooled.
-            A member that drove one of them takes its averages from that run.
-        observables: columns, names such as "bulk_modulus" or "rdf:Nb-Mo", or "my.py:function". By
-            default all columns that depend on positions and fluctuate.
+        runs: a file that `quorum reweight` reads, a list of `Atoms` with their energies, or what
+            `load_runs` returns. Runs are pooled. A member that drove one of them takes its averages
+            from that run.
+        observables: columns, names such as "bulk_modulus", "rdf:Nb-Mo" or "COLVAR:cv", functions of
+            `Atoms`, or arrays with a value for each row. A dictionary gives the last two their
+            names. By default all columns that depend on positions and fluctuate.
         at_K: temperatures to reweight to; by default that of the first run.
         at_GPa: pressures to reweight to; by default that of the first run. With these, `at_K` is
             one temperature at most, and the runs at all pressures of a log are pooled.
         each: "temperature", "pressure" or "potential": average the runs of each apart.
-        trajectories: the file with the positions; for several runs or beads, a list that has a
-            list of files for each run. They also show whether atoms have flowed, and lower the
-            noise of the members' volumes, energies and moduli.
+        trajectories: the file with the positions, or a list of `Atoms`; for several runs or beads,
+            a list that has a list of files for each run. They also show whether atoms have flowed,
+            and lower the noise of the members' volumes, energies and moduli.
+        temperature_K: that of a file or of `Atoms`, which do not state it.
         function: applied to each average; see `averages.function_of_average`.
         method, order: as in `averages.reweight`.
         units: unit of energies, such as "kj/mol"; by default that of the run.
@@ -219,10 +235,11 @@ def averages_of(
     expect(np.isfinite(pressures_GPa).all(), "--at-pressure", pressures_GPa, "numbers of GPa")
     is_one = len(kelvins) < 2 or not pressures_GPa
     expect(is_one, "--at-temperature", kelvins, "one temperature beside --at-pressure")
-    names = [observables] if isinstance(observables, str) else [*observables]
+    names = name_observables(observables)
     files, per = files_by_run(trajectories), Per.of(per_atom, per_molecule)
     split = "pressure" if pressures_GPa else each
-    runs = as_runs(runs, each=split, every_state=bool(kelvins), all_replicas=not files)
+    options = {"each": split, "every_state": bool(kelvins), "all_replicas": not files}
+    runs = as_runs(runs, temperature_K=temperature_K, **options)
     if split == "pressure":
         for run in runs:
             check_pressure(run)
@@ -233,8 +250,13 @@ def averages_of(
 
     def follow(numbers: Sequence[int], own: TrajectoryFiles, like: _Group | None = None) -> _Group:
         chosen = [runs[k] for k in numbers]
-        along = along_trajectories(chosen, names, own, reading, timestep_fs, like and like.along)
-        return _Group(along.runs if along else [*map(add_named_motions, chosen)], along)
+        joined = {x for x in names if is_joined(chosen, x)}
+        others = [name for name in names if name not in joined]
+        chosen = add_named_positions(chosen, others) if not own else chosen
+        along = along_trajectories(chosen, others, own, reading, timestep_fs, like and like.along)
+        chosen = along.runs if along else [*map(add_named_motions, chosen)]
+        columns = {x: join_observable(chosen, x, timestep_fs) for x in names if x in joined}
+        return _Group(chosen, along, joined=columns)
 
     @cache
     def group(*numbers: int) -> _Group:
@@ -270,8 +292,8 @@ def averages_of(
     if each is None:
         whole = group(*range(len(runs)))
         if pressures_GPa:
-            return [section(whole, (*kelvins, None)[0], pressure) for pressure in pressures_GPa]
-        return [section(whole, kelvin) for kelvin in kelvins or [None]]
+            return Sections(section(whole, (*kelvins, None)[0], x) for x in pressures_GPa)
+        return Sections(section(whole, kelvin) for kelvin in kelvins or [None])
     files = trajectory_of_each(runs, files)
     if each == "potential":
         number = {id(run): k for k, run in enumerate(runs)}
@@ -282,7 +304,7 @@ def averages_of(
             group(*(k for k, own in enumerate(places) if own == place))
             for place in sorted({*places})
         ]
-    return [section(group) for group in groups]
+    return Sections(map(section, groups))
 
 
 def _check_one_temperature(runs: Sequence[Run]) -> None:
@@ -295,24 +317,34 @@ def _check_one_temperature(runs: Sequence[Run]) -> None:
         )
 
 
-def as_runs(runs: PathLike | Run | Sequence[Run], **options: Any) -> Sequence[Run]:
-    """Runs as a list. A file is read, with `options` for `load_runs`."""
-    if isinstance(runs, str | os.PathLike):
+def as_runs(runs: Any, **options: Any) -> Sequence[Run]:
+    """Runs as a list. A file or a list of `Atoms` is read, with `options` for `load_runs`."""
+    if isinstance(runs, str | os.PathLike) or is_frames(runs):
         return load_runs(runs, **options)
     runs = [runs] if isinstance(runs, Run) else runs
-    if not runs or not all(isinstance(run, Run) for run in runs):
-        raise QuorumError("runs: expected one file, or runs; read several files with load_runs")
+    if not (isinstance(runs, Sequence) and runs and all(isinstance(run, Run) for run in runs)):
+        raise QuorumError(
+            "runs: expected one file, a list of Atoms, or runs; read several files with load_runs, "
+            "and give arrays of energies to reweight"
+        )
+    if options.get("temperature_K") is not None:
+        raise QuorumError("temperature_K: these runs have theirs; reweight to another by at_K")
     return runs
 
 
-def files_by_run(
-    trajectories: PathLike | Trajectory | TrajectoryFiles | Sequence[PathLike],
-) -> TrajectoryFiles:
-    """Trajectories as a list of files for each run."""
+def files_by_run(trajectories: Any) -> TrajectoryFiles:
+    """Trajectories as a list of files for each run; a list of `Atoms` stands for a file."""
+
+    def list_files(given: Any) -> list[Any]:
+        given = as_file(given)
+        return [given] if isinstance(given, single) else [*map(as_file, given)]
+
     single = str | os.PathLike | Trajectory
-    if isinstance(trajectories, single):
-        return [[trajectories]]
-    return [[files] if isinstance(files, single) else files for files in trajectories]
+    with suppress(TypeError):
+        files = [*map(list_files, list_files(trajectories))]
+        if all(isinstance(file, single) for own in files for file in own):
+            return files
+    raise QuorumError(f"trajectories: got {trajectories!r:.60}, expected files or lists of Atoms")
 
 
 def trajectory_of_each(runs: Sequence[Run], files: TrajectoryFiles) -> TrajectoryFiles:
@@ -348,7 +380,10 @@ def _section(
         frames, along = potential.alone(frames), along and along.changed(potential.observable)
         if frames.energies_eV.shape[1] == 1:  # the expansion needs differences between members
             method = "direct"
-    chosen = observables_of(frames, along, state[0], names, units, state[1])
+    joined = {name: pooled(runs, *state) for name, runs in (group.joined or {}).items()}
+    if potential is not None:
+        joined = {name: potential.alone(run) for name, run in joined.items()}
+    chosen = observables_of(frames, along, state[0], names, units, state[1], joined)
     if per:
         (count,) = per.counts([(frames.table.path, frames.n_atoms)])
         chosen = [(part, per.observable(observable, count)) for part, observable in chosen]
@@ -438,8 +473,12 @@ def observables_of(
     names: Sequence[str],
     units: str | None = None,
     pressure_bar: float | None = None,
+    joined: Mapping[str, Run] | None = None,
 ) -> list[tuple[Run, Observable]]:
-    """Observables by their names, each with the frames in which it is known."""
+    """Observables by their names, each with the frames in which it is known.
+
+    `joined` has these frames for the columns of other files.
+    """
     if not names:
         names = frames.names()
         if not names:
@@ -458,14 +497,16 @@ def observables_of(
         if along is not None and name in along:
             chosen.append(along.pooled(name, temperature_K, pressure_bar))
         else:
-            check_known(name, frames)
-            chosen += [(frames, frames.observable(x, units)) for x in frames.expand(name)]
+            own = (joined or {}).get(name, frames)
+            check_known(name, own)
+            chosen += [(own, own.observable(f"{x}", units)) for x in own.expand(name)]
     return chosen
 
 
 def name_among(asked: str, names: Sequence[str]) -> str | None:
     """The one of `names` that is meant: LAMMPS's keyword of a column will do ("pe"), and so will
     an observable without its options if that leaves no doubt."""
+    asked = f"{asked}()" if f"{asked}()" in names and asked not in names else asked
     asked = asked if asked in names else " → ".join(x.strip() for x in asked.split("->"))
     without_options = [name for name in names if name.partition(":")[0] == asked]
     if asked not in names and len(without_options) == 1:

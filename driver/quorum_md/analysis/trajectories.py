@@ -54,6 +54,7 @@ from ..units import EV_DA
 from .control_variates import ControlVariates
 from .lattice_members import LatticeMembers
 from .motion import Survey, along_replicas
+from .objects import NamedFunction
 from .same_run import check_same_run
 
 # --------------------------------------------------------------------------------------------------
@@ -303,7 +304,7 @@ class TrajectoryObservables:
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
         committee, axes = ordered[0].committee, ordered[0].axes
         fault = self._faults.get(name)
-        observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
+        observable = Observable(f"{name}", unit, values, committee, "\n".join(notes), axes, fault)
         observable = replace(observable, doubts=(*doubts.values(),), details=(*details,))
         if name.partition(":")[0] == _ORDER:
             steps = {k: runs[k].steps for k in numbers}
@@ -368,6 +369,8 @@ def _request(
 ) -> ObservableRequest:
     """An observable with its options, including those of `OF_RUN` that it needs. `function` opens
     the output of a model."""
+    if isinstance(name, NamedFunction):
+        return name.function, {}
     if name.partition(":")[0] not in RECIPES and names_model(name):
         return function(name), {}
     recipe, stated = parse(name)
@@ -469,6 +472,8 @@ def with_masses(trajectory: Trajectory, run: Run) -> Trajectory:
 
 def needs_positions(name: str) -> bool:
     """True for a name of `observables.RECIPES` and for a function, unless a column has it."""
+    if isinstance(name, NamedFunction):
+        return True
     recipe = name.partition(":")[0]
     if recipe in (CONSTANT, TENSOR):
         return any(map(_is_computed, sources_in(name).values()))
@@ -549,7 +554,7 @@ def along_trajectories(
         name
         for name in dict.fromkeys(observables)
         if needs_positions(name)
-        and (has_positions or ":" in name or names_model(name))
+        and (has_positions or ":" in name or names_model(name) or isinstance(name, NamedFunction))
         and not runs[0].table.has(name)
     ]
     for option in ("cell", "elements") if not has_positions else ():

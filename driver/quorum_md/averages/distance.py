@@ -26,7 +26,8 @@ DISTANCE_IN_WORDS = (
     "The distance ε of a member is the standard deviation of its energy difference from the "
     "sampled potential, over kT √(1.5 N) for N atoms"
 )
-_MOST_LISTED, _MOST_NAMED = 8, 4  # members with a number of their own in a line, and in a reason
+N_TRIAL_MEMBERS = 3  # most members that a reason names
+_MOST_LISTED = 8  # members with a number of their own in a line
 
 
 def compute_distances(sigma_h: ArrayLike, n_atoms: int) -> Array:
@@ -56,9 +57,9 @@ def find_far_members(distances: Array, limit: float = DISTANCE_LIMIT) -> list[in
 
 def name_members(members: Sequence[int], names: Sequence[str] = ()) -> str:
     """Return "member 2 (b.eam)" or "members 2, 0 and 1"; of many, the first few and a count."""
-    *others, last = (f"{k} ({names[k]})" if names else str(k) for k in members[:_MOST_NAMED])
-    if len(members) > _MOST_NAMED:
-        return f"members {', '.join([*others, last])} and {len(members) - _MOST_NAMED} more"
+    *others, last = (f"{k} ({names[k]})" if names else str(k) for k in members[:N_TRIAL_MEMBERS])
+    if len(members) > N_TRIAL_MEMBERS:
+        return f"members {', '.join([*others, last])} and {len(members) - N_TRIAL_MEMBERS} more"
     return f"members {', '.join(others)} and {last}" if others else f"member {last}"
 
 

@@ -141,10 +141,10 @@ def second_order(results: Iterable[Reweighted]) -> str:
     # a ratio beyond the limit is noise, or shared by the members, if the verdict is "ok"
     significant = [x for x, verdict in ratios if x <= SECOND_TO_FIRST_DOUBTFUL or verdict != "ok"]
     if significant and not max(significant):  # all of it was taken for noise
-        return "2nd order not resolved"
+        return "the second order is lost in noise"
     if significant:
-        return f"2nd/1st order ≤ {max(significant):.2f}"
-    return "2nd order does not widen the spread" if ratios else ""
+        return f"the second order is up to {100 * max(significant):.0f} % of the first"
+    return "the second order does not widen the spread" if ratios else ""
 
 
 def _second_to_first(result: Reweighted) -> float:

@@ -26,6 +26,11 @@ from .model_error import spread, upper_bound
 from .origin import Origin, check_same_committee, joined_origin, other_potentials
 from .verdict import worst
 
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+    from ..base.tables import PathLike
+
 # --------------------------------------------------------------------------------------------------
 # Numbers rounded to their errors.
 
@@ -50,6 +55,14 @@ def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[s
         return digits if value == 0 or float(digits) != 0 else f"{value:.1g}"
 
     return f"{mean:.{decimals}f}", text(sampling), ("" if resolved else "< ") + text(model)
+
+
+def join_errors(mean: str, sampling: str, model: str, unit: str) -> str:
+    """Return the texts of `rounded` as one; `model` is "" without a committee."""
+    text = f"{mean} ± {sampling} (sampling)"
+    if model.startswith("<"):
+        return f"{text} {unit}".rstrip() + f", model error {model}"
+    return f"{text} ± {model} (model) {unit}".rstrip() if model else f"{text} {unit}".rstrip()
 
 
 # --------------------------------------------------------------------------------------------------
@@ -173,8 +186,26 @@ class Result(WithReasons):
         """A single number as "3.52 ± 0.04 (sampling) ± 0.11 (model) eV"."""
         numbers = self.mean, self.sampling_error, self.model_error, self.model_error_bound
         mean, sampling, model = rounded(*map(float, numbers))
-        errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if self.committee_size else "")
-        return f"{mean} {errors} {self.unit}".rstrip()
+        return join_errors(mean, sampling, model if self.committee_size else "", self.unit)
+
+    def plot(self, filename: PathLike | None = None) -> Figure:
+        """Draw it with both errors. A notebook displays the figure; `filename` gets a copy."""
+        from ..figures.results import draw_result
+
+        return draw_result(self, filename)
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        if "__repr__" not in vars(cls):  # a dataclass would list all its arrays
+            cls.__repr__ = cls.__repr__  # type: ignore[method-assign]
+
+    def __repr__(self) -> str:
+        return f"<{self.origin.name or type(self).__name__}: {self}>"
+
+    def _repr_html_(self) -> str:
+        from .result_rows import format_result_html
+
+        return format_result_html(self)
 
     def __str__(self) -> str:
         if np.ndim(self.mean):

@@ -1,6 +1,7 @@
 """The rows of a result in a table, which the terminal and the HTML reports share."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from html import escape
 from typing import Any
 
 import numpy as np
@@ -37,8 +38,33 @@ def name_rows(result: Result) -> list[str]:
     size = np.size(result.mean)
     if origin.parts and size <= _MOST_NAMED:
         return [*origin.parts]
-    places = np.ndindex(np.shape(result.mean)) if size <= _MOST_UNNAMED else ()
-    return [", ".join([*map(_name_place, origin.axes, x)] or map(str, x)) for x in places]
+    return list_rows(result) if size <= _MOST_UNNAMED else []
+
+
+def list_rows(result: Result) -> list[str]:
+    """Return the name of each number of a result, however many they are."""
+    origin = result.origin
+    places = np.ndindex(np.shape(result.mean))
+    named = (", ".join([*map(_name_place, origin.axes, x)] or map(str, x)) for x in places)
+    return [*(origin.parts or named)]
+
+
+def format_html(head: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequence[str]) -> str:
+    """Return a table for a notebook, and notes below it."""
+    lines = ["".join(f"<th>{escape(cell)}</th>" for cell in head)]
+    lines += ["".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows]
+    table = "".join(f"<tr>{line}</tr>" for line in lines)
+    return f"<table>{table}</table>" + "".join(f"<p>{escape(note)}</p>" for note in notes)
+
+
+def format_result_html(result: Result) -> str:
+    """Return the numbers of a result and its reasons, for a notebook."""
+    title = " / ".join(filter(None, [result.origin.name, result.unit]))
+    rows = [[f"{np.size(result.mean)} numbers", "", "", ""]]
+    if names := name_rows(result):
+        rows = [[name, *row] for name, row in zip(names, format_rows(result), strict=True)]
+    head = [f"{title}, {result.verdict}", "mean", "± sampling", "± model"]
+    return format_html(head, rows, result.reasons)
 
 
 def _name_place(axis: Mapping[str, Any], index: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 import numpy as np
@@ -33,7 +34,7 @@ MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contrib
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-_OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
+OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
 _MORE_DATA = "fit the committee to more data of this state"
 _CONSTANT_GAPS = Reason(
     Kind.CONSTANT_GAPS,
@@ -256,7 +257,7 @@ def expansion(e: Evidence) -> Reason | None:
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
             f"the first (limit {100 * limit:.0f} %), {spread}",
-            _MORE_DATA if e.is_linear else f"{_OWN_RUNS}, or {_MORE_DATA}",
+            _MORE_DATA if e.is_linear else f"{OWN_RUNS}, or {_MORE_DATA}",
             level="invalid" if is_invalid else "doubtful",
         )
     if e.nonlinearity < 1 or e.is_linear:
@@ -267,7 +268,7 @@ def expansion(e: Evidence) -> Reason | None:
                 Kind.UNRESOLVED_ORDER,
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
                 f"{spread}",
-                f"run longer, take a smaller box, or {_OWN_RUNS}",
+                f"run longer, take a smaller box, or {OWN_RUNS}",
             )
     return None
 
@@ -280,20 +281,19 @@ def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
     if least >= EFFECTIVE_DOUBTFUL or (nearly_all and not always):
         return None
     level = "invalid" if least < EFFECTIVE_INVALID else "doubtful"
+    left = f"only {math.floor(least)} independent frames" if least >= 2 else "a single frame"
     if len(e.sigma_h) == 1:  # a single potential, which did not drive the run
         return Reason(
             Kind.OTHER_POTENTIAL,
             f"this potential differs by {e.sigma_h[0]:.2g} kT from the one that drove the run, "
-            f"which leaves {least:.1f} independent effective samples (limit "
-            f"{EFFECTIVE_DOUBTFUL:.0f})",
+            f"so that {left} would carry its average (limit {EFFECTIVE_DOUBTFUL:.0f})",
             "run it by itself",
             level=level,
         )
     return Reason(
         Kind.FEW_EFFECTIVE_SAMPLES,
-        f"direct reweighting: only {least:.1f} independent effective samples are left for one "
-        f"member (limit {EFFECTIVE_DOUBTFUL:.0f}), members disagree by up to {e.sigma_h.max():.2g} "
-        "kT",
+        f"direct reweighting: {left} would carry the average of one member (limit "
+        f"{EFFECTIVE_DOUBTFUL:.0f}), as members disagree by up to {e.sigma_h.max():.2g} kT",
         "run longer, or take a smaller box",
         level=level,
     )

@@ -5,7 +5,7 @@ the abandoned branch are dropped.
 """
 
 from array import array
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import reduce
@@ -19,6 +19,7 @@ from ..units import energy_unit_eV
 from .arrays import Array, Integers
 from .text import PathLike, open_text
 
+_CLOCKS = {"step": "step", "timestep": "step", "time": "time"}  # by their names in a header
 _ROUNDED = 12  # up to this many distinct values count as one number, rounded to six digits
 
 
@@ -283,6 +284,23 @@ def _numbers(text: str, width: int) -> Array:
     lines = text[:-1].split("\n")
     block = np.loadtxt(lines, comments=None, ndmin=2)
     return block if block.shape == (len(lines), width) else block[:0]
+
+
+def name_columns(path: PathLike, comments: Sequence[str], values: Array) -> Table:
+    """Return the rows (n, m) of a plain table, without those that a restart has repeated.
+
+    The last comment with m words names the columns, as "step volume{angstrom3}". Without one they
+    are "column1", "column2" and so on.
+    """
+    headers = [x for text in comments if len(x := text.lstrip("#").split()) == values.shape[1]]
+    words = headers[-1] if headers else [f"column{k + 1}" for k in range(values.shape[1])]
+    columns = []
+    for word, numbers in zip(words, values.T, strict=True):
+        name, _, unit = word.removesuffix("}").partition("{")
+        columns.append(Column(_CLOCKS.get(name.lower(), name), unit, numbers))
+    table = Table((str(path),), columns, "add {} to that table")
+    clock = table.get("step") or table.get("time")
+    return table.take(np.flatnonzero(current_branch(clock.values, path))) if clock else table
 
 
 def read_rows(path: PathLike, writer: str) -> tuple[list[str], Array]:

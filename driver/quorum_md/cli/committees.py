@@ -28,7 +28,7 @@ from ..models.calculators import elemental_crystal
 from ..models.calibrate import calibrate
 from ..models.checks.stability import examine
 from ..models.committee import assemble, converted, save
-from ..models.compiled import open_file
+from ..models.compiled import open_file, parameters_of
 from ..models.data_range import as_metadata
 from ..models.density.fit import FitOptions, fit_potential
 from ..models.density.properties import SCALE_KEY, fit_property, single_member
@@ -172,6 +172,24 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
         )
 
 
+def _write_member(path: Path, number: int, scale: float | None, out: Path) -> None:
+    """Write one member of a metatomic file as a potential by itself."""
+    committee = MetatomicPotential(path)
+    factor = None
+    if parameters_of(committee) is None:
+        expect(scale is None, "--scale", scale, "it only for a file of quorum fit")
+        assemble([committee], out, description=f"member {number} of {path.name}", member=number)
+    else:
+        member = single_member(path, number, scale)
+        metadata = member.metadata()
+        metadata.extra = metadata.extra | as_metadata(committee.data_range, 0.0)
+        save(member, out)
+        factor = metadata.extra.get(SCALE_KEY)
+    print(f"{out}: member {number} of {path}, counted from 0; c_members[{number + 1}] in LAMMPS")
+    if factor:
+        print(f"its deviation is scaled by {factor}; `quorum transport` undoes that")
+
+
 def run_import(args: argparse.Namespace) -> None:
     """Join models in one file, or extract one member, and describe the result."""
     out = Path(args.output)
@@ -184,15 +202,7 @@ def run_import(args: argparse.Namespace) -> None:
     expect(scale is None or args.member is not None, "--scale", scale, "it with --member")
     if args.member is not None:
         expect(len(paths) == 1, "--member", args.models, "one file")
-        member = single_member(paths[0], args.member, scale)
-        metadata = member.metadata()
-        committee = MetatomicPotential(paths[0])
-        metadata.extra = metadata.extra | as_metadata(committee.data_range, 0.0)
-        save(member, out)
-        column = f"c_members[{args.member + 1}]"
-        print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")
-        if factor := metadata.extra.get(SCALE_KEY):
-            print(f"its deviation is scaled by {factor}; `quorum transport` undoes that")
+        _write_member(paths[0], args.member, scale, out)
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":
         raise QuorumError(f"{paths[0]} is a metatomic file already; expected at least two to join")

@@ -257,8 +257,7 @@ def run_plot(args: argparse.Namespace) -> None:
         return
     table = TableFile(f"{args.plot}.dat")
     table.check()
-    good = args.per_atom or args.atoms >= (args.with_momenta and args.per_molecule is None)
-    expect(good, "--atoms", args.atoms, "their number (--with-momenta needs it)")
+    expect(args.atoms >= 0, "--atoms", args.atoms, "their number")
     atoms = None if args.per_atom and not args.atoms else args.atoms
     reports = {
         file: report_of_every_state(file, args.observable or ())

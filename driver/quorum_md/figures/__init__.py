@@ -215,14 +215,13 @@ def legend(figure: Figure | SubFigure, panels: Sequence[Axes], place: str = "") 
         except ValueError as error:
             raise QuorumError(f"--legend: {error}") from error
         return
-    from matplotlib import rcParams
-    from matplotlib.font_manager import FontProperties
-
-    letter_in = 0.55 * FontProperties(size=rcParams["legend.fontsize"]).get_size_in_points() / 72
-    across = int(figure.bbox.width / figure.dpi / letter_in / (max(map(len, handles)) + 6))
-    across = max(1, min(across, len(handles)))
-    across = -(-len(handles) // -(-len(handles) // across))  # rows of one length
-    figure.legend(handles.values(), handles.keys(), loc="outside upper center", ncols=across)
+    n_labels = len(handles)
+    for across in dict.fromkeys(-(-n_labels // n_rows) for n_rows in range(1, n_labels + 1)):
+        options: dict[str, Any] = {"loc": "outside upper center", "ncols": across}
+        box = figure.legend(handles.values(), handles.keys(), columnspacing=1.2, **options)
+        if across == 1 or box.get_window_extent().width < 0.97 * figure.bbox.width:
+            return
+        box.remove()
 
 
 def plain(text: str) -> str:

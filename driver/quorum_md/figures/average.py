@@ -120,11 +120,13 @@ def _unit(observable: Observable) -> str:
 
 
 def _in_words(observable: Observable, result: Reweighted) -> str:
-    """An average as a title: "1104.12 ± 0.11 ± 1.24 Å³, ok"."""
+    """An average as a title: "1104.12 ± 0.11 Å³, model error 1.24, ok"."""
     errors = result.statistical_error, result.model_error, result.model_error_bound
     mean, sampling, model = rounded(result.mean, *errors)
-    text = f"{mean} ± {sampling}" + (f" ± {model}" if result.n_members > 1 else "")
-    return f"{text} {_unit(observable)}".rstrip() + f", {result.verdict}"
+    words = [f"{mean} ± {sampling} {_unit(observable)}".rstrip(), result.verdict]
+    if result.n_members > 1:
+        words.insert(1, f"model error {model}")
+    return ", ".join(words)
 
 
 def _averages(run: Run, pair: tuple[Observable, Reweighted]) -> Averages:

@@ -23,9 +23,10 @@ from . import (
     PAGE_IN,
     USER_STYLE,
     colors,
+    height_of,
     legend,
     new_figure,
-    new_panels,
+    panels_in,
     plain,
     style,
 )
@@ -77,6 +78,8 @@ _MARKS: dict[str, dict[str, Any]] = {  # markers of averages that are not ok
 _SHADES = {"± model": 0.35, "± model, at most": 0.15}
 _DASHES = {"doubtful": (0, (4, 1.5)), "invalid": (0, (1, 1.5))}  # of curves
 _PANELS, _MAPS = 4, 3  # most panels, and most maps, side by side
+_AXIS_LABELS = {"T / K": "$T$ / K", "P / GPa": "$P$ / GPa"}
+_MOST_LINES = 15  # in a panel: the pairs of five elements
 _MOST_ROWS = 21  # more pairs of elements than this are drawn as a map
 _MOST_PANELS = 8  # more panels of named numbers than this are drawn as a map
 _UPRIGHT = 32  # most letters of labels side by side that need not be slanted
@@ -101,7 +104,7 @@ def figure(
 ) -> Figure:
     """Draw a panel for each observable: sampling errors as bars, the model error as a band.
 
-    Members are thin lines. Named numbers get a row each; they and curves need their own figure.
+    Members are thin lines. Named numbers get a line each, or a row if they are at one state.
 
     Args:
         series: averages by label, for example from `read_series`.
@@ -112,37 +115,89 @@ def figure(
         title: text above the figure.
         place: location of the legend, as in `legend`.
     """
-    kinds = {(bool(data.axes), bool(data.names)) for data in series.values()}
-    named = [name for name, data in series.items() if data.names]
-    if len(kinds) > 1 or len(named) > 1:
-        other = named or [name for name, data in series.items() if data.axes]
-        raise QuorumError(f"{other[0]}: needs a figure of its own; choose it with --observable")
     if labels and len(labels) != len(series):
         raise QuorumError(f"--ylabel: got {len(labels)} labels for {len(series)} quantities")
     ylabels = labels or [data.label or name for name, data in series.items()]
+    pairs = [*zip(series.values(), ylabels, strict=True)]
+    # each block has a legend of its own
+    blocks = [[x for x in pairs if not x[0].axes], [x for x in pairs if x[0].is_curve]]
+    blocks = [*filter(None, blocks), *([x] for x in pairs if x[0].names)]
     with style(look):
-        if named:
-            (data,) = series.values()
-            width = width or width_of(data)
-            fig = new_figure(width, names_height(data, width))
-            draw_named(fig, data, against, ylabels[0], place)
-        else:
-            shown = [(x, label, k) for x, label in zip(series.values(), ylabels, strict=True)
-                     for k in range(len(x.titles))]  # fmt: skip
-            fig, panels = new_panels(len(shown), width)
-            for ax, (data, label, k) in zip(panels, shown, strict=True):
-                if data.is_curve:
-                    draw_curves(ax, data, k, against)
-                else:
-                    draw_each = _side_by_side if _is_comparison(data) else lines
-                    draw_each(ax, data, against)
-                ax.set_ylabel(label)
-            legend(fig, panels, place)
+        width = width or max(map(_choose_width_in, blocks))
+        heights = [_measure_height_in(block, width) for block in blocks]
+        fig = new_figure(width, sum(heights))
+        parts: Any = fig.subfigures(len(blocks), height_ratios=heights) if blocks[1:] else [fig]
+        for part, block in zip(parts, blocks, strict=True):
+            _draw_block(part, block, against, place)
         if title and fig.legends:
             fig.legends[0].set_title(title)
         elif title:
             fig.suptitle(title)
     return fig
+
+
+_Block = Sequence[tuple[Averages, str]]  # averages of one kind, each with its y label
+
+
+def _has_rows(data: Averages) -> bool:
+    """Return whether named numbers are drawn as rows or maps, and not as lines against x."""
+    is_one_line = len({*data.x}) == len(data.x) > 1 and len({*data.labels}) < 2
+    is_few = bool(data.names) and len(data.axes[-1].values) <= _MOST_LINES
+    return bool(data.names) and not (is_one_line and is_few and len(data.titles) <= _MOST_PANELS)
+
+
+def _count_panels(block: _Block) -> int:
+    return sum(len(data.titles) for data, _ in block)
+
+
+def _choose_width_in(block: _Block) -> float:
+    if _has_rows(block[0][0]):
+        return width_of(block[0][0])
+    return COLUMN_IN if _count_panels(block) == 1 else PAGE_IN
+
+
+def _measure_height_in(block: _Block, width: float) -> float:
+    data = block[0][0]
+    if _has_rows(data):
+        return names_height(data, width)
+    return height_of(_count_panels(block), width) + (0.35 if data.names else 0.0)
+
+
+def _draw_block(part: Figure | SubFigure, block: _Block, against: str, place: str) -> None:
+    if _has_rows(block[0][0]):
+        draw_named(part, block[0][0], against, block[0][1], place)
+        return
+    shown = [(data, label, k) for data, label in block for k in range(len(data.titles))]
+    panels = panels_in(part, len(shown))
+    for ax, (data, label, k) in zip(panels, shown, strict=True):
+        if data.is_curve:
+            draw_curves(ax, data, k, against)
+        elif data.names:
+            _draw_named_lines(ax, data, k, against)
+        else:
+            draw_each = _side_by_side if _is_comparison(data) else lines
+            draw_each(ax, data, against)
+        ax.set_ylabel(label)
+    legend(part, panels, place)
+
+
+def _draw_named_lines(ax: Axes, data: Averages, panel: int, against: str) -> None:
+    """Draw a line against x for each named number of a panel, such as each pair of elements."""
+    from matplotlib import colormaps
+
+    names = data.axes[-1].labels
+    arrays = data.mean, data.sampling, data.model, data.at_most
+    *numbers, at_most = (x.reshape(len(data.x), -1, len(names))[:, panel].T for x in arrays)
+    palette = [colormaps["tab20"](2 * k % 20 + 2 * k // 20) for k in range(len(names))]
+    for k, name in enumerate(names):
+        color = f"C{k}" if _has_own_colors() else palette[k]
+        options: dict[str, Any] = {"color": color, "band": color, "label": plain(name)}
+        own = (x[k] for x in numbers)
+        draw_errors(ax, data.x, *own, verdicts=data.verdicts, at_most=at_most[k], **options)
+    if data.mean.min() < 0 < data.mean.max():
+        ax.axhline(0, color=DARK, lw=0.6, ls=":", zorder=0)
+    ax.set(xlabel=_AXIS_LABELS.get(against, against), title=data.titles[panel])
+    ax.margins(x=0.06)
 
 
 def _is_comparison(data: Averages) -> bool:
@@ -167,7 +222,7 @@ def _side_by_side(ax: Axes, data: Averages, _: str) -> None:
 
 def lines(ax: Axes, data: Averages, against: str) -> None:
     """Draw averages against x, a line for each label."""
-    ax.set_xlabel({"T / K": "$T$ / K", "P / GPa": "$P$ / GPa"}.get(against, against))
+    ax.set_xlabel(_AXIS_LABELS.get(against, against))
     labels = np.array(data.labels or [""] * len(data.x))
     distinct = list(dict.fromkeys(labels))
     for name, color in zip(distinct, colors(len(distinct)), strict=True):
@@ -286,7 +341,10 @@ def mark_verdicts(
 def states(data: Averages, against: str) -> list[str]:
     """Labels of the averages in a legend: "300 K", a potential, or both."""
     name, _, unit = against.partition(" / ")
-    places = [f"{x:g} {unit}" if name == "T" else f"{name} = {x:g} {unit}".rstrip() for x in data.x]
+    whole = [f"{x:.0f}" for x in data.x]
+    is_enough = len({*whole}) == len({*data.x}) and np.abs(data.x).min() >= 100
+    numbers = whole if is_enough else [f"{x:g}" for x in data.x]
+    places = [f"{x} {unit}" if name == "T" else f"{name} = {x} {unit}".rstrip() for x in numbers]
     labels = data.labels or [""] * len(places)
     if len({*labels}) == len(labels) > 1 and len({*places}) == 1:
         return list(labels)

@@ -18,7 +18,7 @@ from ..analysis.sections import name_among
 from ..averages.result import error_or_bound, is_bound
 from ..base.arrays import Array
 from ..base.unit_symbols import split_per, symbol
-from ..errors import QuorumError
+from ..errors import QuorumError, few, warn
 from ..observables import Axis
 from ..runs.lammps.thermo_names import ALIASES
 from ..runs.momenta import ADVICE, FREE
@@ -82,8 +82,7 @@ def read_series(
 
     Args:
         paths: files; each may hold several temperatures.
-        names: observables to read. By default all single numbers; failing that, named numbers;
-            failing that, curves.
+        names: observables to read; by default all that the files share.
         at: x of each average, in place of its temperature, or its pressure if a file has several.
         n_atoms: divisor of energies, volumes and heat capacities. 0 does not divide, and None takes
             the number of atoms of each run.
@@ -95,6 +94,9 @@ def read_series(
         per_molecule: in place of `n_atoms`, the formula of the molecules or their number.
     """
     reports, owners = _read(paths, computed or {})
+    is_divided = all(_is_per_atom(x) for x in reports)
+    if momenta and not (n_atoms != 0 or per_molecule or is_divided):
+        raise QuorumError("--atoms: got 0, expected their number (--with-momenta needs it)")
     if n_atoms != 0:
         reports = [_with_atoms(n_atoms, report) for report in reports]
     if divisor := Per.of(n_atoms != 0, per_molecule):
@@ -122,7 +124,7 @@ def read_series(
     if not set.intersection(*map(set, tables)):  # of several programs, which name them otherwise
         tables = [{ALIASES.get(name, name): x for name, x in table.items()} for table in tables]
     series: dict[str, Averages] = {}
-    for name in _chosen(names, tables, with_named=bool(parts)):
+    for name in _chosen(names, tables):
         data = _averages(name, [table[name] for table in tables], places, sorted_tags)
         entry, label = tables[0][name], name
         unit, per = split_per(symbol(entry["unit"], paired=entry["paired"]))
@@ -200,6 +202,11 @@ def _read(
     return reports, owners
 
 
+def _is_per_atom(report: dict[str, Any]) -> bool:
+    """Return whether the averages of a report are per atom or per molecule already."""
+    return any(split_per(entry["unit"])[1] for entry in report["observables"])
+
+
 def _with_atoms(given: int | None, report: dict[str, Any]) -> dict[str, Any]:
     """A report that says its number of atoms; None takes that of its run."""
     run = report["inputs"]
@@ -242,11 +249,8 @@ def _size(per: str, inputs: Sequence[dict[str, Any]]) -> float:
     return float(sizes.pop())
 
 
-def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]], with_named: bool) -> list[str]:
-    """Names of the observables to draw: those asked for, or the shared ones of one kind.
-
-    With `with_named`, single and named numbers count as one kind.
-    """
+def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]]) -> list[str]:
+    """Names of the observables to draw: those asked for, or all shared ones."""
     common = {n: x for n, x in tables[0].items() if all(n in table for table in tables)}
     chosen = [name for asked in names if (name := name_among(asked, [*common]))]
     for asked in names:
@@ -254,10 +258,9 @@ def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]], with_named: 
             raise QuorumError(f"{asked}: not in all files; there are {', '.join(common)}")
     if not common:
         raise QuorumError("the files have no observable in common; choose one with --observable")
-    numbers = [name for name, entry in common.items() if np.ndim(entry["mean"]) == 0]
-    numbers = [name for name in numbers if " along " not in name]  # of `quorum transport`
-    named = [name for name, entry in common.items() if entry.get("names")]
-    return chosen or numbers + named * with_named or named or [*common]
+    if not names and (lacking := {x for table in tables for x in table} - common.keys()):
+        warn(f"left out: {few(sorted(lacking))}, which some of the files lack")
+    return chosen or [x for x in common if " along " not in x]  # these are of `quorum transport`
 
 
 def _told_apart(

@@ -139,9 +139,11 @@ class Committee(torch.nn.Module):
         weighting: Optional[WeightedBaseline],
         offsets_eV: Tensor,  # (119,) energies per atom to add to the baseline, by atomic number
         length_unit: str,  # unit of all models: metatomic allows one in a file
+        member: int = -1,  # the only member to keep, or -1 for all
     ):
         super().__init__()
         self.length_unit = length_unit
+        self.member = member
         self.models = torch.nn.ModuleList(models)
         self.names: List[str] = names
         self.per_atom, self.alpha = per_atom, alpha
@@ -190,7 +192,7 @@ class Committee(torch.nn.Module):
         mean = members.mean(dim=1, keepdim=True)
         members = mean + self.alpha * (members - mean)
 
-        energy = mean
+        energy = mean if self.member < 0 else members[:, self.member : self.member + 1]
         if self.has_baseline:
             variance = torch.zeros(len(systems), dtype=members.dtype, device=members.device)
             if members.shape[1] > 1:
@@ -213,6 +215,7 @@ def assemble(
     weighting: Optional[WeightedBaseline] = None,
     offsets_eV: Optional[Dict[str, float]] = None,
     extra: Optional[Dict[str, str]] = None,
+    member: Optional[int] = None,
 ) -> JoinedPotential:
     """Write a committee of several files to one file, and return it as a potential.
 
@@ -221,6 +224,7 @@ def assemble(
         alpha, alpha_error: calibration of the spread, and its error
         offsets_eV: energies per atom to add to the baseline, by element
         extra: further metadata
+        member: write a file with the energy of only this member, counted from 0
 
     Raises:
         QuorumError: the models have no common element, already have a baseline, or have different
@@ -246,10 +250,17 @@ def assemble(
         weighting,
         torch.from_numpy(offsets_table(offsets_eV or {})),
         unit,
+        -1 if member is None else member,
     ).to(DTYPES[dtype])
     module.offsets_eV = module.offsets_eV.double()
     names = ["energy"]
-    if joined.n_members > 1:
+    n_members = joined.n_members if member is None else 1
+    if member is not None and (any(module.has_remainders) or not 0 <= member < joined.n_members):
+        raise QuorumError(
+            f"--member: got {member}, expected one of the members 0 to {joined.n_members - 1} of a "
+            "file in which no committees of `quorum fit` are joined"
+        )
+    if n_members > 1:
         names += ["energy_ensemble", "energy_uncertainty"]
     if weighting is not None:
         names.append(BASELINE_OUTPUT)
@@ -272,13 +283,15 @@ def assemble(
     notes = {
         **old.extra,
         **carried(*(part.metadata.extra for part in parts)),
-        "quorum:members": str(joined.n_members),
+        "quorum:members": str(n_members),
         SOURCES_KEY: json.dumps([(p.path.name, p.digest) for p in parts]),
         ALPHA_KEY: repr(alpha * scaled),
         **(extra or {}),
     }
     notes.pop(RANGE_KEY, None)
-    if len(parts) == 1 and weighting is None:  # the same members, with their deviations scaled
+    if (
+        len(parts) == 1 and weighting is None and member is None
+    ):  # the same members, with their deviations scaled
         notes |= as_metadata(parts[0].data_range, alpha)
     else:
         notes |= as_metadata(joined.data_range, 0.0)

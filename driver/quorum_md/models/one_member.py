@@ -67,14 +67,21 @@ def choose_driver(committee: Potential, driven_by: int | str) -> Potential:
     """Return a committee that its "mean" or a member drives; raises `QuorumError`."""
     if driven_by == "mean":
         return committee
-    if not has_separate_members(committee):
+    if committee.weighting is not None or committee.n_members < 2:
         raise QuorumError(
-            f"driven_by: {committee.name} has no separate members, expected a file or a calculator "
-            "for each, and no baseline; give these, or leave it out"
+            f"driven_by: {committee.name} has one member or a baseline, expected a plain "
+            "committee; give that, or leave it out"
+        )
+    if not has_separate_members(committee) and (committee.has_remainders or committee.charges_e):
+        raise QuorumError(
+            f"driven_by: {committee.name} is of `quorum fit`, whose members cannot drive it; run "
+            f"the file of `quorum import {committee.name} --member {driven_by}`"
         )
     members = f"mean, or a member from 0 to {committee.n_members - 1}"
     expect(0 <= int(driven_by) < committee.n_members, "driven_by", int(driven_by), members)
-    return OneDrives(committee, int(driven_by))
+    if has_separate_members(committee):
+        return OneDrives(committee, int(driven_by))
+    return ColumnDrives(committee, int(driven_by))
 
 
 class OneDrives(Potential):
@@ -138,6 +145,45 @@ class OneDrives(Potential):
         if self._committee.aligns:
             self._committee.align([atoms])
         return _RepeatedFrozen(self, [own], own.near, self._offsets_eV)
+
+
+class ColumnDrives(Potential):
+    """As `OneDrives`, for members that one evaluation gives together, as `energy_ensemble` does."""
+
+    has_remainders = True
+
+    def __init__(self, committee: Potential, member: int) -> None:
+        self._committee = committee
+        self._weights = np.eye(committee.n_members)[[member]]
+        self._last: tuple[list[bytes], Array] | None = None
+        self.name = committee.name
+        self.digest = committee.digest
+        self.n_members = committee.n_members
+        self.species = committee.species
+        self.interaction_range_A = committee.interaction_range_A
+        self.has_virial = committee.has_virial
+        self.data_range = committee.data_range
+
+    def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        every = self._committee.forward(structures, gradients)
+        own_eV = every.energies_eV @ self._weights.T
+        self._last = _identify(structures), every.energies_eV - own_eV
+        return Evaluation(
+            own_eV.repeat(self.n_members, axis=1),
+            None,
+            lambda factors: every.gradient(factors.sum(axis=1, keepdims=True) * self._weights),
+        )
+
+    def remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        assert not gradients, "the engines refuse forces of the members"
+        if not self._last or self._last[0] != _identify(structures):
+            self.forward(structures, False)
+        assert self._last
+        return Evaluation(self._last[1], None, _refuse_gradient)
+
+
+def _refuse_gradient(_: Array) -> tuple[list[Array], list[Array]]:
+    raise QuorumError("driven_by: gives no forces of the other members; leave it out")
 
 
 class _RepeatedFrozen(JoinedFrozen):

@@ -5,6 +5,7 @@ the later rows count. The file does not state its units; PLUMED's defaults are p
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,6 +25,11 @@ _MOST_GAPS = 4
 _MOST_LOST = 0.02
 _FEWEST_ROWS = 20  # that are compared with those of the run
 _MOST_UNEXPLAINED = 0.5  # of the changes of a column; 0 for the same steps, and 1 for others
+_MOST_LATE_KT = 1.0  # by which a bias may differ from that of the next step on average
+_LATE = (
+    "has the steps after those of the run, as PRINT in i-PI is one step late; run with STRIDE=1 in "
+    "PRINT"
+)
 _BIAS = ("bias", "rbias")
 _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
@@ -123,13 +129,13 @@ def stated_bias(
     `opes` are labels that are known to be of OPES.
     """
     table, mixture = last_rows(path)
-    if _is_of_i_pi(run):
-        _check_stride(table, run.steps, timestep_fs / unit_fs)
-    frames, rows = common_rows(table, run.steps, timestep_fs, unit_fs)
+    is_late = _is_late(run, table, timestep_fs / unit_fs) and run.table.has(ENSEMBLE_BIAS)
+    if is_late:
+        frames, rows = common_rows(table, run.steps + 1, timestep_fs, unit_fs)
+    else:
+        frames, rows = pair_with_run(run, table, timestep_fs, unit_fs)
     has_all_steps = np.array_equal(np.diff(rows), np.diff(run.steps[frames]))
     whole, table = table, table.take(rows)
-    if not _is_of_i_pi(run):
-        _confirm_steps(run.part(frames), table, timestep_fs)
     present = [parts(column.name) for column in table.columns]
     opes = {*opes, *(label for label, component in present if component in _OF_OPES)}
     named = [parts(name) for name in names.split(",")]
@@ -177,7 +183,37 @@ def stated_bias(
         before_eV,
         tuple(labels),
     )
-    return run.part(frames), stated
+    part = run.part(frames)
+    return part, _take_own_bias(part, stated) if is_late else stated
+
+
+def _take_own_bias(run: Run, late: StatedBias) -> StatedBias:
+    """Return the bias in the rows of i-PI, with the c(t) that COLVAR has one step later."""
+    if late.acted_eV is None or late.unnamed_eV is not None or len(run.biases) != 1:
+        raise QuorumError(f"--bias {late.name}: {_LATE}")
+    own_eV = run.table.energy_eV(ENSEMBLE_BIAS)
+    misses_eV = own_eV - late.acted_eV
+    parts_eV = np.array_split(misses_eV, min(10, len(misses_eV)))
+    noise_eV = np.diff(misses_eV).std() / np.sqrt(len(parts_eV[0]))
+    if max(abs(part.mean()) for part in parts_eV) > _MOST_LATE_KT * run.kT_eV + 4 * noise_eV:
+        raise QuorumError(
+            f"--bias {late.name}: does not grow as {ENSEMBLE_BIAS} of {run.table.path}; give the "
+            "file of this run, with all its biases"
+        )
+    weighting_eV = late.weighting_eV + misses_eV
+    return replace(late, weighting_eV=weighting_eV, acted_eV=own_eV, columns=(), before_eV=None)
+
+
+def pair_with_run(
+    run: Run, table: Table, timestep_fs: float, unit_fs: float
+) -> list[NDArray[np.intp]]:
+    """Return the rows of a run and of its COLVAR at the same steps, if the numbers confirm them."""
+    if _is_late(run, table, timestep_fs / unit_fs):
+        raise QuorumError(f"{table.path}: {_LATE}")
+    frames, rows = common_rows(table, run.steps, timestep_fs, unit_fs)
+    if not _is_of_i_pi(run):
+        _confirm_steps(run.part(frames), table.take(rows), timestep_fs)
+    return [frames, rows]
 
 
 def _confirm_steps(run: Run, table: Table, timestep_fs: float) -> None:
@@ -203,17 +239,15 @@ def _confirm_steps(run: Run, table: Table, timestep_fs: float) -> None:
             )
 
 
-def _check_stride(table: Table, steps: Integers, timestep: float) -> None:
-    """Raise `QuorumError` if i-PI printed the steps 1, 11, 21, … for a run with 0, 10, 20, ….
+def _is_late(run: Run, table: Table, timestep: float) -> bool:
+    """Return whether i-PI printed the steps 1, 11, 21, … for a run with 0, 10, 20, ….
 
     `timestep` is in the unit of the file.
     """
+    if not _is_of_i_pi(run):
+        return False
     time = np.round(table.column("time").values / timestep, 2)
-    if not np.isin(time, steps).any() and np.isin(time - 1, steps).any():
-        raise QuorumError(
-            f"{table.path}: has the steps after those of the run, as PRINT in i-PI is one step "
-            "late; run with STRIDE=1 in PRINT"
-        )
+    return not np.isin(time, run.steps).any() and bool(np.isin(time - 1, run.steps).any())
 
 
 def parts(name: str) -> tuple[str, str]:

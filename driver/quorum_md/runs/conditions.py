@@ -37,6 +37,7 @@ class Trait(StrEnum):
     SEVERAL_TYPES = auto()  # of atoms
     DISPLACED_FROM_SITES = auto()  # columns of displacements count from before the first vibration
     FIXED_SHAPE = auto()  # an isotropic barostat scales a box that is not made of cubes
+    TIMED_FRAMES = auto()  # its frames have their time in fs in place of their step
     # of the trajectory that is used
     ONE_BEAD = auto()  # of several
     CENTROIDS = auto()  # of ring polymers with several beads

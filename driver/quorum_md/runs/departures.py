@@ -153,14 +153,15 @@ def of_frames(steps: Integers, findings: Sequence[str]) -> tuple[Departure, ...]
     return tuple(found)
 
 
-def of_ipi_properties(path: PathLike, step_column: int) -> tuple[Departure, ...]:
+def of_ipi_properties(path: PathLike, step_column: int | None) -> tuple[Departure, ...]:
     """Stretches in a properties file of i-PI, without those that a restart has undone."""
     lines: list[tuple[int, str]] = []
     for _, text in text_blocks(path, "i-PI"):
         for line in text.split("\n") if lines or MARK in text else ():
             if match := _OUTSIDE.match(line):
                 lines.append((int(match[1]), line))
-            elif line.strip()[:1] not in ("", "#"):  # a row follows the comment of its step
+            elif step_column is not None and line.strip()[:1] not in ("", "#"):
+                # a row follows the comment of its step
                 while lines and lines[-1][0] > float(line.split()[step_column]):
                     lines.pop()
     return of_looks(line for _, line in lines)

@@ -24,6 +24,7 @@ from .columns import ColumnRoles
 from .driving_column import find_driving_column
 from .frame_evidence import FrameEvidence
 from .frame_rows import match_intervals
+from .gpumd.outputs import list_columns
 from .run import REPLICA, Run, positive_temperature
 from .sampling import Sampling
 from .thermostat import CANONICAL_KEY
@@ -35,6 +36,7 @@ SCORED = "driving_energy"  # key of `quorum score` for the energy that drove the
 # key and value of `quorum score` if nobody has said that the energy in the frames drove the run
 ASSUMED = "driven_by", "assumed"
 _ASSUMED_NOTE = "the energy that the frames had is taken for that of the driving potential"
+COUNTED = "frames have no step and are counted"
 GPUMD_FILE = re.compile(r"observer[0-9]+\.out")
 WORDS = ColumnRoles(
     driving=DRIVING,
@@ -56,8 +58,6 @@ _KEYS = {
 _KEYS |= {"timestep": "step"}
 _NO_NUMBERS = ("lattice", "pbc", "properties", "ipi_comment", "origin")
 _UNITS = {"volume": "angstrom3", "temperature": "kelvin"}
-_GPUMD_UNITS = {"temperature": "kelvin", "kinetic": "electronvolt", "energy": "electronvolt"}
-_GPUMD_UNITS |= {f"pressure_{k}": "gigapascal" for k in "xx yy zz yz xz xy".split()}
 
 
 def load_run(
@@ -69,6 +69,7 @@ def load_run(
     reference: str | int | None = None,
     discard: str | float = "auto",
     units: str | None = None,
+    is_compared: bool = True,
 ) -> Run:
     """Read a run from the energies in the frames of an extended XYZ file.
 
@@ -83,6 +84,7 @@ def load_run(
             None: the mean, if ``energy`` equals it.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
         units: "metal" or "real" for a file of LAMMPS, if the log beside it does not say it.
+        is_compared: False if the caller compares the members with the energy of their run.
 
     Raises:
         QuorumError: unreadable file, no energies, members that change in number, a temperature or
@@ -146,7 +148,8 @@ def load_run(
         run = replace(run, notes=tuple(note for note in notes if note != _ASSUMED_NOTE))
     if not of_gpumd:
         run = atoms.describe(run, keep)
-    run = _with_reference(run, reference)
+    if is_compared or table.has(SCORED):
+        run = _with_reference(run, reference)
     if not key:  # the potential energy is that of the reference
         driving_eV = reference_energies(energies_eV, run.reference)
         table.columns.append(Column(DRIVING, "electronvolt", driving_eV))
@@ -238,8 +241,7 @@ def _read(
         numbers.setdefault("volume", volumes_A3)
     if not n_with_step:
         numbers["step"] = np.arange(float(n_frames)) * (every or 1)
-        counted = "" if every is None else f" with {every} steps between them"
-        notes.append(f"frames have no step and are counted{counted}")
+        notes.append(COUNTED if every is None else f"{COUNTED} with {every} steps between them")
     elif numbers.get("step", np.empty(0)).shape != (n_frames,):
         raise QuorumError(f"{path}: expected step=NUMBER in all frames or none")
     if lost := [key for key in shapes if key not in columns]:
@@ -332,10 +334,7 @@ def _with_reference(run: Run, reference: str | int | None) -> Run:
 
 
 def _read_observers(path: PathLike, every: int | None) -> _Contents:
-    """Read observer0.out, observer1.out, … in one folder.
-
-    Columns are temperature (K), kinetic and potential energy (eV), pressures (GPa) and cell (Å).
-    """
+    """Read observer0.out, observer1.out, … in a folder that lacks their run.in."""
     observers = list[Array]()
     while (file := Path(path).with_name(f"observer{len(observers)}.out")).exists():
         observers.append(tables.read_rows(file, "GPUMD")[1])
@@ -344,15 +343,10 @@ def _read_observers(path: PathLike, every: int | None) -> _Contents:
     if len(sizes) < 2 or max(sizes) > n_rows + 1 or observers[0].shape[1] not in (12, 18):
         raise QuorumError(f"{path}: expected observer0.out, observer1.out, … of one run")
     first = observers[0][:n_rows]
-    cells = first[:, 9:]
-    if cells.shape[1] == 3:
-        cells = cells[:, None] * np.eye(3)
-    volumes = np.abs(np.linalg.det(cells.reshape(-1, 3, 3)))
     columns = [
         Column("step", "", np.arange(float(n_rows)) * _find_row_stride(path, first[:, 2], every)),
-        *(Column(name, unit, first[:, k]) for k, (name, unit) in enumerate(_GPUMD_UNITS.items())),
+        *list_columns(first, path),
         Column(SCORED, "electronvolt", first[:, 2]),
-        Column("volume", "angstrom3", volumes),
     ]
     table = Table((str(path),), columns, how_to_add="compute {} from the trajectory")
     energies_eV = np.column_stack([rows[:n_rows, 2] for rows in observers])

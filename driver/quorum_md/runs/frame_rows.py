@@ -18,6 +18,7 @@ from ..base.arrays import Array, Integers
 from ..base.tables import number
 from ..errors import QuorumError, few
 from ..structures.scan import frame_format
+from .conditions import Trait
 from .ensemble_checks import check_ensemble
 from .sampling import UNSORTED
 from .steps import find_names
@@ -118,6 +119,12 @@ def match_intervals(trajectory: Trajectory, rows: Integers, energies_eV: Array) 
 
 def number_frames(run: Run, trajectory: Trajectory) -> Trajectory:
     """Give the frames of GPUMD the steps of their rows; other files are returned as they are."""
+    if Trait.TIMED_FRAMES in run.traits:
+        timed = copy(trajectory)
+        timed.timestep_fs = run.timestep_fs
+        timed.every = None
+        timed.first_frames = None
+        return timed
     if run.sampling.has_steps or trajectory.places is not None or trajectory.first_step:
         return trajectory
     stride = run.stride

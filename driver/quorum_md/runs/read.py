@@ -16,13 +16,18 @@ from ..base import tables
 from ..base.tables import PathLike
 from ..base.text import COMPRESSION_SUFFIX, is_text, open_text, read_head
 from ..errors import QuorumError, few
-from . import extxyz, ipi, lammps
+from ..structures.torch_sim import is_of_torch_sim
+from . import extxyz, ipi, lammps, torch_sim
 from .extxyz import MEMBERS
+from .gpumd import runs as gpumd
 from .ipi.files import read_ipi_input
+from .join import add_members, add_members_of_replicas
 from .lammps.temper import is_main_log
+from .other_files import read_members
 from .records import read_records
 from .run import Run
 
+_NUMBER = re.compile(r"[-+]?[\d.]+([eE][-+]?\d+)?")
 _NO_RUN = {  # why a kind of file holds no run
     "deviations": "holds deviations of forces, not the energy of each member; write these with "
     "`compute pair` for every model (inputs/lammps/in.potentials), or use `quorum score`",
@@ -49,16 +54,19 @@ class Request:
     every: int | None = None
     all_replicas: bool = True
     each: str | None = None  # split LAMMPS logs into several runs; see `lammps.load_runs`
+    is_single: bool = False  # leave out the members that an input of i-PI names
 
 
 def kind_of(path: PathLike) -> str:
-    """Kind of a file: "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI" or
-    "unknown". Raises `QuorumError` if it cannot be read."""
+    """Kind of a file: "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI",
+    "GPUMD", "torch-sim" or "unknown". Raises `QuorumError` if it cannot be read."""
     name = COMPRESSION_SUFFIX.sub("", Path(path).name)
     by_name = name.startswith("log.") or name.endswith((".log", ".lammps"))
     head = read_head(path, "the output of a run")
     if head.startswith(b"\x89HDF\r\n\x1a\n"):
-        return "record"
+        return "torch-sim" if is_of_torch_sim(path) else "record"
+    if gpumd.find_input(path):
+        return "GPUMD"
     if not is_text(head) and not by_name:
         return "unknown"
     with open_text(path, "a log, i-PI properties, a record or extended XYZ") as lines:
@@ -74,7 +82,9 @@ def kind_of(path: PathLike) -> str:
         return "LAMMPS"
     if re.search(r"^\s*(pair_style|read_data|units)\s", text, re.M):
         return "input"
-    return "i-PI" if first[:1] in ("", "#") else "unknown"
+    rows = [line.split() for line in text.lstrip().split("\n", 3)[:3]]
+    is_table = len({*map(len, rows)}) == 1 and all(map(_NUMBER.fullmatch, rows[0] + rows[-1]))
+    return "i-PI" if first[:1] in ("", "#") or is_table else "unknown"
 
 
 def read_runs(request: Request) -> list[Run]:
@@ -98,6 +108,8 @@ def read_runs(request: Request) -> list[Run]:
         raise QuorumError(f"{name}: {_NO_RUN[kind]}")
     if files and os.path.isfile(files[0]) and not os.path.getsize(files[0]):
         raise QuorumError(f"{name}: is empty; run longer, or give another file")
+    if request.committee and _needs_join(kind, request.committee[0]):
+        return _join_members(request)
     common: dict[str, Any] = {
         "temperature_K": request.temperature_K,
         "reference": request.reference,
@@ -111,8 +123,13 @@ def read_runs(request: Request) -> list[Run]:
         return [lammps.load_run(files, **common)]
     if len(files) > 1:
         raise QuorumError(f"{files[-1]}: is a second file; give extras of i-PI after --committee")
-    if committee and kind == "extxyz":
-        raise QuorumError(f"{name}: write member energies into its frames, not into --committee")
+    if kind == "GPUMD" and (script := gpumd.find_input(files[0])):
+        if request.reference not in (None, 0, extxyz.DRIVING):
+            raise QuorumError(f"{script}: its first potential drove it; leave out --driven-by")
+        del common["reference"]
+        return gpumd.load_runs(script, each=request.each, numbers=request.runs, **common)
+    if kind == "torch-sim":
+        return [torch_sim.load_run(files[0], request.temperature_K, request.discard)]
     if kind == "extxyz":
         common |= {"members": members, "units": units, "every": request.every}
         return [extxyz.load_run(files[0], **common)]
@@ -122,7 +139,31 @@ def read_runs(request: Request) -> list[Run]:
             raise QuorumError(f"{name}: is not a LAMMPS log, but got --{option}; leave it out")
     common |= {"committee_unit": request.committee_unit, "all_replicas": request.all_replicas}
     properties = files[0] if files else None
-    return [ipi.load_run(properties, committee, input_path=request.input_path, **common)]
+    common |= {"input_path": request.input_path, "ratio": request.every}
+    return [ipi.load_run(properties, None if request.is_single else committee, **common)]
+
+
+def _needs_join(kind: str, members: PathLike) -> bool:
+    """Return whether members are in a file that the reader of a run's program does not take."""
+    return kind not in ("LAMMPS", "i-PI") or kind_of(members) in ({"extxyz", "i-PI"} - {kind})
+
+
+def _join_members(request: Request) -> list[Run]:
+    """Read runs without their members, and join these from the file of `committee`."""
+    stated = request.reference
+    is_column = isinstance(stated, str) and stated != "mean"
+    alone = replace(request, committee=(), members=None, is_single=True)
+    runs = read_runs(replace(alone, reference=stated if is_column else None))
+    options = {"members": request.members, "every": request.every, "units": request.lammps_units}
+    files = [
+        read_members(path, kind_of(path) == "extxyz", runs[0], request.committee_unit, **options)
+        for path in request.committee
+    ]
+    if runs[0].exchange:
+        return [add_members_of_replicas(run, files, stated) for run in runs]
+    if files[1:]:
+        raise QuorumError(f"--committee: got {len(files)} files, expected one with all members")
+    return [add_members(run, files[0], stated) for run in runs]
 
 
 def _with_input(request: Request) -> Request:
@@ -194,7 +235,7 @@ def _shared(run: Run, others: Sequence[Run]) -> float:
 # Find the run in a folder, for commands that are given no file.
 
 _PACKED = [f"*.{kind}.{ending}" for kind in ("log", "extxyz") for ending in ("gz", "xz", "bz2")]
-_LIKELY = ("log.*", "*.log", "*.xml", "*.extxyz", *_PACKED, "*.h5", "*/records.h5")
+_LIKELY = ("log.*", "*.log", "*.xml", "*.extxyz", *_PACKED, "*.h5", "*/records.h5", gpumd.INPUT)
 # words of which a file of each kind has at least one, if it holds a run
 _MARKS = {"extxyz": (MEMBERS,), "LAMMPS": ("Step", "Per MPI rank memory", "Loop time of")}
 _HEAD_CHARACTERS = 1 << 20
@@ -222,7 +263,7 @@ def _is_run(file: Path) -> bool:
             main = inputs.main
             return main is not None and any(inputs.file(main, x).is_file() for x in inputs.systems)
         if (kind := kind_of(file)) not in _MARKS:
-            return kind == "record"
+            return kind in ("record", "torch-sim", "GPUMD")
         with open_text(file, "the output of a run") as text:
             head = text.read(_HEAD_CHARACTERS)
         return any(mark in head for mark in _MARKS[kind])

@@ -58,6 +58,12 @@ ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change ave
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
 _FOR_VERDICT = "c_motion"  # displacements whose names begin so are not averaged by default
 _EDGES = ("Lx", "Ly", "Lz", "cell_h", "cell_abcABC")
+# the names that each program has for a column, with its field of `ColumnRoles`
+_COMMON_NAMES = {
+    **dict.fromkeys(("pe", "PotEng", "potential", "energy", "potential_energy"), "driving"),
+    **dict.fromkeys(("vol", "Volume", "volume"), "volume"),
+    **dict.fromkeys(("temp", "Temp", "temperature"), "temperature"),
+}
 _OF_PAIRS = ("rdf", "coordination")  # sums over all atoms of an element
 _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
 
@@ -124,6 +130,11 @@ class Run(Restorable):
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         super().__setstate__(convert_run(state))
+
+    def __repr__(self) -> str:
+        n_frames, n_members = self.energies_eV.shape
+        sizes = f"{n_frames} frames" + (f" of {n_members} members" if n_members > 1 else "")
+        return f"<Run {self.table.path}: {sizes} at {self.temperature_K:g} K>"
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -193,6 +204,10 @@ class Run(Restorable):
     def with_note(self, note: str) -> Run:
         """This run with one more note."""
         return replace(self, notes=(*self.notes, note))
+
+    def with_column(self, column: Column) -> Run:
+        """This run with one more column, which has a value for each frame."""
+        return replace(self, table=replace(self.table, columns=[*self.table.columns, column]))
 
     def part(self, frames: slice | NDArray[np.intp]) -> Run:
         """Select frames; raises `QuorumError` for pooled runs."""
@@ -561,6 +576,9 @@ class Run(Restorable):
 
     def _column(self, name: str) -> Column:
         """A column, or one component of a vector."""
+        if not self.table.has(name) and name in _COMMON_NAMES:
+            own = getattr(self.roles, _COMMON_NAMES[name])
+            name = own if self.table.has(own) else name
         match = None if self.table.has(name) else re.match(r"(.*)\[(\d+)\]$", name)
         if match is None:
             return self.table.column(name)

@@ -26,6 +26,7 @@ from ..base.arrays import Array
 from ..base.reasons import Kind, Reason, doubted
 from ..units import EV_A3_BAR, ipi_unit
 from .fluctuations import Run, converted
+from .member_trials import advise_trials
 
 _SHARE_OF_EXPANSION = 0.6  # entropy that comes with a larger volume does less harm than the rest
 _ENTROPY_OF_SHAPE_KB = 8.0  # per atom, over the squared ε that follows neither volume nor enthalpy
@@ -49,7 +50,14 @@ class _Crystal(Run, Protocol):
 
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
-    members = find_soft_members(run, committee, result)
+    soft = find_soft_members(run, committee, result)
+    return advise_trials(_add_soft(run, committee, result, soft), soft, committee.own_runs)
+
+
+def _add_soft(
+    run: _Crystal, committee: CommitteeRun, result: Reweighted, soft: list[int]
+) -> Reweighted:
+    members = [k for k in soft if k not in committee.own_runs]
     earlier = [x for x in result.reason_details if x.kind == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
     far = [k for k in far if k not in committee.own_runs]
@@ -74,7 +82,7 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
 
 
 def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> list[int]:
-    """Return the reweighted members whose gain of entropy exceeds the margin of the crystal."""
+    """Return the members whose gain of entropy exceeds the crystal's margin, the largest first."""
     if committee.is_linear or not _may_soften(run, result):
         return []
     rows = select_heaviest_run(committee)
@@ -88,8 +96,8 @@ def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted
         enthalpies_eV = enthalpies_eV + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
     h = committee.reduced(rows)[:, :-1]
     gains_kB = _estimate_gains_kB(h, enthalpies_eV / run.kT_eV, volumes_A3, run.n_atoms or 0)
-    unstable = np.flatnonzero(gains_kB > _estimate_margin_kB(run, volumes_A3)).tolist()
-    return [k for k in unstable if k not in committee.own_runs]
+    margin_kB = _estimate_margin_kB(run, volumes_A3)
+    return [k for k in np.argsort(-gains_kB, kind="stable").tolist() if gains_kB[k] > margin_kB]
 
 
 def _may_soften(run: _Crystal, result: Reweighted) -> bool:

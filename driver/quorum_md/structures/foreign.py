@@ -31,6 +31,7 @@ from .cif import read_cif
 from .dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
 from .formats import STEP, Unusable, found, ipi_quantities, ipi_units
 from .sublattices import find_sublattices
+from .torch_sim import is_of_torch_sim, read_torch_sim
 from .training_sets import IS_ML_AB, IS_MTP, dpdata_format, read_ml_ab, read_mtp, read_with_dpdata
 
 if TYPE_CHECKING:
@@ -130,6 +131,8 @@ def read_unchecked(
 ) -> list[Atoms]:
     """As `read_with_ase`, whatever the occupancies of the sites are."""
     head = _head_of(path)
+    if not head and is_of_torch_sim(path):
+        return read_torch_sim(path)
     if frames := read_without_ase(path, head):
         return frames
     if kind := dpdata_format(path):

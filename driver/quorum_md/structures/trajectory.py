@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import heapq
 import io
+import math
 import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from copy import copy
+from dataclasses import replace
 from functools import cached_property
 from itertools import chain
 from typing import TYPE_CHECKING, Any
@@ -101,6 +103,7 @@ class Trajectory:
         self.places: Sequence[range] | None = None  # of the frames that are read; None for all
         self.steps: frozenset[int] | None = None  # of the frames that are read; None for all
         self.first_step = 0  # of a file without steps
+        self.timestep_fs: float | None = None  # turns the key Time of GPUMD's frames into steps
         self.parts: Sequence[Trajectory] = ()  # its files in order, if it has several
         self._has_run = False
         self._facts_of_run: DumpFacts | None = None
@@ -204,12 +207,24 @@ class Trajectory:
 
     def _select(self, frames: Iterator[RawFrame]) -> Iterator[RawFrame]:
         places = self.places
+        if self.timestep_fs:
+            frames = map(self._number_by_time, frames)
         if (steps := self.steps) is not None:
             return (frame for frame in frames if frame.header.step in steps)
         if places is None:
             return frames
         numbered = zip(range(places[-1].stop), frames, strict=False)
         return (frame for k, frame in numbered if any(k in part for part in places))
+
+    def _number_by_time(self, frame: RawFrame) -> RawFrame:
+        assert self.timestep_fs
+        if "Time" not in frame.header.pairs:
+            return frame
+        try:
+            step = math.floor(float(frame.header.pairs["Time"]) / self.timestep_fs + 0.4)
+        except (ValueError, OverflowError) as error:
+            raise QuorumError(f"{self.path}, line {frame.line}: Time is no number") from error
+        return frame._replace(header=replace(frame.header, step=step))
 
     def note(self, sentence: str) -> None:
         """Add a note about this file, unless it exists already."""

@@ -233,10 +233,7 @@ void PairQuorum::load()
   close_model();
   int in_python = is_for_python(options_.file);    // as rank 0 sees it
   MPI_Bcast(&in_python, 1, MPI_INT, 0, world);
-  if (!in_python && !is_driven_by_mean())
-    error->all(FLERR, "pair_style quorum: keyword driven_by: {} is one model, expected a file or a "
-               "calculator for each member; give these, or leave it out", options_.file);
-  in_python = in_python || is_for_batches(options_, comm->nprocs);
+  in_python = in_python || !is_driven_by_mean() || is_for_batches(options_, comm->nprocs);
   if (in_python) {
     together([&] {
       const auto model = std::make_shared<quorum::PythonModel>(options_, driven_by_, world);

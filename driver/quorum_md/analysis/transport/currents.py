@@ -44,6 +44,8 @@ def runs_at_constant_energy(logs: Sequence[PathLike]) -> list[ThermoTable]:
                 continue
             if cause := _disturbance(table.script):
                 left_out.append((table.where, cause))
+            elif table.damage:
+                raise QuorumError(table.damage)
             else:
                 runs.append(replace(table, commands=tuple(commands)))
                 left_out.clear()  # those were the equilibration

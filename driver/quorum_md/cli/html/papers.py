@@ -139,6 +139,12 @@ MBAR = Paper(
     "Statistically optimal analysis of samples from multiple equilibrium states",
     _JCP, 129, "124105", 2008, "10.1063/1.2978177",
 )
+NESTED_CHAINS = Paper(
+    "Iftimie2000", "Iftimie, R. and Salahub, D. and Wei, D. and Schofield, J.",
+    "Using a classical potential as an efficient importance function for sampling from an ab "
+    "initio potential",
+    _JCP, 113, "4852", 2000, "10.1063/1.1289534",
+)
 PERTURBATION = Paper(
     "Zwanzig1954", "Zwanzig, R. W.",
     "High-temperature equation of state by a perturbation method. I. Nonpolar gases",
@@ -159,6 +165,11 @@ QUASIRANDOM = Paper(
     "Zunger1990", "Zunger, A. and Wei, S.-H. and Ferreira, L. G. and Bernard, J. E.",
     "Special quasirandom structures",
     "Phys. Rev. Lett.", 65, "353", 1990, "10.1103/PhysRevLett.65.353",
+)
+REPLICA_EXCHANGE = Paper(
+    "Sugita1999", "Sugita, Y. and Okamoto, Y.",
+    "Replica-exchange molecular dynamics method for protein folding",
+    "Chem. Phys. Lett.", 314, "141", 1999, "10.1016/S0009-2614(99)01123-9",
 )
 REWEIGHTING = Paper(
     "Torrie1977", "Torrie, G. M. and Valleau, J. P.",

@@ -10,6 +10,8 @@ from ...averages.distance import DISTANCE_IN_WORDS, name_members
 from ...averages.reweighting import Reweighted
 from ...figures.average import figure
 from ...figures.transition import transition_figure
+from ...runs.conditions import Trait
+from ...runs.proposals import ACCEPTED
 from ...runs.run import Run
 from . import papers
 from .content import Page, Picture, Row, Sentence, Table, count, listed, span
@@ -124,6 +126,7 @@ def _sampling(runs: Sequence[Run]) -> Iterator[Sentence]:
     yield Sentence(
         f"The analysis used {count(n_frames, 'frame')} of {count(len(runs), 'run')}{where}"
     )
+    yield from _name_samplers(runs)
     if n_discarded:
         yield Sentence(f"This excludes {count(n_discarded, 'frame')} of equilibration")
     if beads := [x.n_beads for x in runs if x.n_beads > 1]:
@@ -132,6 +135,24 @@ def _sampling(runs: Sequence[Run]) -> Iterator[Sentence]:
         yield Sentence("The effect of a bias was removed by reweighting", [papers.REWEIGHTING])
     if names := listed([*dict.fromkeys(bias.name for x in runs for bias in x.biases)]):
         yield Sentence(f"The results include the effect of the bias {names}")
+
+
+def _name_samplers(runs: Sequence[Run]) -> Iterator[Sentence]:
+    """Sentences on all that has moved the atoms beside dynamics."""
+    if not all(x.sampling.has_momenta for x in runs):
+        yield Sentence("The atoms were moved by Monte Carlo, without dynamics")
+    if exchanged := [x for x in runs if x.exchange]:
+        states = count(len(exchanged), "state")
+        text = f"Configurations were traded by replica exchange, of which {states} entered"
+        yield Sentence(text, [papers.REPLICA_EXCHANGE])
+    if any(Trait.SWAPS in x.traits for x in runs):
+        yield Sentence("Monte Carlo swaps of the elements sampled the chemical order")
+    if any(x.table.has(ACCEPTED) for x in runs):
+        yield Sentence(
+            "A fitted surrogate proposed each frame, and the potential accepted or rejected it by "
+            "a Metropolis test",
+            [papers.NESTED_CHAINS],
+        )
 
 
 def _reweighting(sections: Sequence[Section]) -> Iterator[Sentence]:

@@ -26,6 +26,7 @@ from ..columns import ColumnRoles
 from ..conditions import Trait
 from ..displacements import read_comments
 from ..driving_column import find_driving_column
+from ..join import Rows, convert_times, pair_counted
 from ..members import ALL_WEIGHTS, STATEMENT, restore_mark
 from ..momenta import FREE
 from ..pool import interleaved
@@ -95,11 +96,12 @@ def load_run(
     discard: str | float = "auto",
     committee_unit: str = "hartree",
     all_replicas: bool = True,
+    ratio: int | None = None,
 ) -> Run:
     """Read and match the files of one i-PI run.
 
     Args:
-        properties: output of <properties>; None: the file that `input_path` names.
+        properties: output of <properties>, or a plain table; None: the file that `input_path` names.
         committee: output of <trajectory extra_type='committee_pot'>, a file per bead; empty: the
             files that `input_path` names; None: one potential, without a model error.
         temperature_K: needed without `input_path`, or to choose a state of a replica exchange.
@@ -109,6 +111,7 @@ def load_run(
         committee_unit: unit of the member energies; i-PI's extras are in Hartree.
         all_replicas: after a replica exchange by i-PI itself, take the rows of one state from the
             files of all replicas beside this one; otherwise from this file only.
+        ratio: rows of `committee` for each row of `properties`, if both are tables without steps.
 
     Raises:
         QuorumError: unreadable files, no common steps, a wrong driving potential, no
@@ -118,11 +121,12 @@ def load_run(
     paths = [committee] if isinstance(committee, str | os.PathLike) else list(committee or ())
     if properties is None or committee is not None:
         properties, paths = _files(inputs, properties, paths)
-    table = outputs.read_properties(properties)
     own = inputs.system_of(properties)
+    own_name = Path(properties).name.removeprefix(f"{own.prefix}_")
+    table = outputs.read_properties(properties, bool(paths) and own_name not in inputs.properties)
     if own.problem:
         raise QuorumError(f"{input_path}: {own.problem}, expected a canonical ensemble")
-    _check_columns(table, inputs, Path(properties).name.removeprefix(f"{own.prefix}_"))
+    _check_columns(table, inputs, own_name)
     state = _state(table, own, inputs, temperature_K)
     record = exchanges = None
     if inputs.exchange:
@@ -141,7 +145,7 @@ def load_run(
             if not (all_replicas and ours and exchanged and all(map(os.path.exists, files))):
                 continue
             rows = outputs.read_properties(files[0])
-        run = _read(rows, files[1:], system, state, inputs, reference, committee_unit)
+        run = _read(rows, files[1:], system, state, inputs, reference, committee_unit, ratio)
         runs.append(_in_state(run, system, state, inputs, record, exchanges))
         n_rows += len(run.steps)
     notes = list(runs[0].notes)
@@ -243,11 +247,13 @@ def _read(
     inputs: IpiInput,
     reference: str | int | None,
     committee_unit: str,
+    ratio: int | None,
 ) -> Run:
     """All rows of one properties file, in whichever state, with their member energies."""
     assert state.temperature_K is not None
     paths = tuple(map(str, committee))
-    steps = tables.whole_numbers(table.path, "step", table.column("step").values)
+    stated = _find_steps(table, own.timestep_fs)
+    steps = np.arange(len(table.columns[0].values)) if stated is None else stated
     traits = own.traits
     is_free = inputs.path and not traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
     if paths:
@@ -257,8 +263,13 @@ def _read(
                 f"{paths[0]}: got {len(paths)} file(s) of member energies, but {inputs.path} has "
                 f"nbeads={own.n_beads}; give one per bead"
             )
-        rows, frames = tables.match_steps((table.path, steps), (paths[0], at))
-        table, steps, energies_eV = table.take(rows), steps[rows], tables.taken(energies_eV, frames)
+        if stated is None or at is None:
+            files = Rows(table.path, len(steps)), Rows(paths[0], len(energies_eV))
+            rows, frames = pair_counted(*files, ratio)
+        else:
+            rows, frames = tables.match_steps((table.path, steps), (paths[0], at))
+        steps = steps[rows] if at is None else at[frames]
+        table, energies_eV = table.take(rows), tables.taken(energies_eV, frames)
         energies_eV = average_orientations(energies_eV, table, own.forces)
         if states_linear_members(table.files[0]):
             energies_eV = restore_mark(energies_eV, _LAST_DIGIT_EV)
@@ -306,9 +317,22 @@ def states_linear_members(path: str) -> bool:
     return any(STATEMENT + ALL_WEIGHTS in line for line in header)
 
 
-def _place_of_step(table: Table) -> int:
-    """Number of words before the step in a row of a properties file."""
+def _find_steps(table: Table, timestep_fs: float | None) -> Integers | None:
+    """Return the steps (n,) that a table states or that its times give; None without either."""
+    if step := table.get("step"):
+        return tables.whole_numbers(table.path, "step", step.values)
+    time = table.get("time")
+    unit_fs = time and time.unit and ipi_unit("time", time.unit)
+    if not (time and unit_fs and timestep_fs):
+        return None
+    return convert_times(table.path, unit_fs * time.values, timestep_fs)
+
+
+def _place_of_step(table: Table) -> int | None:
+    """Number of words before the step in a row of a properties file; None if it has no step."""
     names = [column.name for column in table.columns]
+    if "step" not in names:
+        return None
     return sum(int(np.prod(x.values.shape[1:])) for x in table.columns[: names.index("step")])
 
 
@@ -439,6 +463,16 @@ def _has_baseline(model: Path, n_members: int) -> bool:
     return "quorum:baseline_sigma_eV" in notes and notes.get("quorum:members") == str(n_members)
 
 
+def _without_members(run: Run) -> Run:
+    """Return a run with its potential alone, as each bead has given the members another weight."""
+    note = (
+        "there is no model error, as each bead weighs the baseline by itself; give the <force> of "
+        "the committee nbeads='1'"
+    )
+    potential_eV = run.table.energy_eV(DRIVING)[:, None]
+    return replace(run, energies_eV=potential_eV, committee_paths=()).with_note(note)
+
+
 def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
     """Add the rest of the potential energy to every member's energy, with a note.
 
@@ -451,8 +485,8 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
     members = run.energies_eV if weight == 1 else weight * run.energies_eV
     driving = members.mean(axis=1)
     if baseline is not None:
-        if run.n_beads > 1:
-            raise QuorumError(f"{path}: corrects a baseline, but has several beads; expected one")
+        if run.n_beads > 1 and not owners[0].is_on_centroid:
+            return _without_members(run)
         driving = driving * baseline**2 / (baseline**2 + run.energies_eV.var(axis=1, ddof=1))
     allowed = 0.1 * ALLOWED_KT * run.kT_eV + RELATIVE_DIGITS * float(np.abs(potential_eV).max())
     # a weighted baseline adds another energy than the mean of its members

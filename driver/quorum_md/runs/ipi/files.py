@@ -47,6 +47,7 @@ class Force:
     model: str  # file that an <ffdirect> names, or ""
     is_driven_by_member: bool = False  # its energy is not the mean of its members
     has_clients: bool = False  # it is an <ffsocket>
+    is_on_centroid: bool = False  # it has one bead
 
 
 @dataclass(frozen=True)
@@ -393,7 +394,7 @@ def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Forc
         model = re.search(r"\bmodel\s*[:=]\s*([^\s,}]+)", read_own_text(last(field, "parameters")))
         stated = model[1] if model else ""
         driver = re.search(r"\bdriven_by\s*[:=]\s*\d", read_own_text(last(field, "parameters")))
-        flags = bool(driver), field.tag == "ffsocket"
+        flags = bool(driver), field.tag == "ffsocket", force.get("nbeads", "").strip() == "1"
         yield Force(name, weight, members, column, baseline, summed, part, stated, *flags)
 
 

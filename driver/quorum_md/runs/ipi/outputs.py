@@ -5,6 +5,7 @@ import os
 import re
 from array import array
 from collections.abc import Sequence
+from itertools import islice
 
 import numpy as np
 
@@ -23,6 +24,8 @@ _COLUMN = re.compile(
 _UNIT = re.compile(r"\{\s*([^}]*?)\s*\}")
 # " #EXTRAS(committee_pot)# Step:         5"; older versions of i-PI add " Bead: 0"
 _EXTRAS = re.compile(r"\s*#EXTRAS(?:\(([^)]*)\))?#\s*Step:\s*(\d{1,18})\b")
+
+_LONGEST_HEADER = 100  # lines before the first one of these
 
 # i-PI's properties by the dimension of their units
 ENERGIES = tuple(
@@ -48,9 +51,14 @@ _KINDS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
 }
 
 
-def read_properties(path: PathLike) -> Table:
-    """Read an i-PI properties file; raises `QuorumError` for another or a damaged file."""
+def read_properties(path: PathLike, may_be_plain: bool = False) -> Table:
+    """Read an i-PI properties file; raises `QuorumError` for another or a damaged file.
+
+    With `may_be_plain`, a table without i-PI's header is read by `tables.name_columns`.
+    """
     comments, table = tables.read_rows(path, "i-PI")
+    if may_be_plain and not any(map(_COLUMN.match, comments)):
+        return tables.name_columns(path, comments, table)
     places: dict[int, tuple[str, str, int]] = {}  # name, unit, last column; by the first column
     models: dict[str, str] = {}
     for text in comments:
@@ -70,7 +78,7 @@ def read_properties(path: PathLike) -> Table:
             f"{path}: has no header '# column 1 --> step' of i-PI, or one for {width} numbers in a "
             f"row, but rows of {table.shape[1]}; restart a run with the same <properties>"
         )
-    clock = [first - 1 for first, (name, *_) in places.items() if name == "step"]
+    clock = [k - 1 for x in ("step", "time") for k, (name, *_) in places.items() if name == x]
     if clock:
         table = tables.taken(table, tables.current_branch(table[:, clock[0]], path))
     columns, aliases = [], {}
@@ -102,6 +110,7 @@ def read_committee(
     `QuorumError` for an unknown unit, or files that are not such extras of one run.
     """
     steps, energies_eV = read_orientations(paths, unit)
+    steps = np.arange(len(energies_eV)) if steps is None else steps
     if energies_eV.shape[1] > 2:  # two are a structure and its inversion
         raise QuorumError(
             f"{paths}: has {energies_eV.shape[1]} orientations of <ffrotations> in a step, whose "
@@ -110,12 +119,20 @@ def read_committee(
     return steps, energies_eV[:, 0] if energies_eV.shape[1] == 1 else energies_eV.mean(axis=1)
 
 
-def read_orientations(paths: PathLike | Sequence[PathLike], unit: str) -> tuple[Integers, Array]:
-    """Read as `read_committee` does, but energies (n, m, K) of the m rows in each step."""
+def read_orientations(
+    paths: PathLike | Sequence[PathLike], unit: str
+) -> tuple[Integers | None, Array]:
+    """Read as `read_committee` does, but energies (n, m, K) of the m rows in each step.
+
+    One file may be a plain table with a column for each member. Its steps are None if it has none.
+    """
     factor = tables.energy_unit_eV(unit)
     if factor is None:
         raise QuorumError(f"committee unit: got {unit!r}, expected an energy unit (hartree, …)")
     files: list[PathLike] = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
+    lines = (line for line in tables.text_lines(files[0], "i-PI") if line.strip())
+    if len(files) == 1 and not any(map(_EXTRAS.match, islice(lines, _LONGEST_HEADER))):
+        return _read_plain_members(files[0], factor)
     steps, total = _read_extras(files[0])
     for path in files[1:]:
         bead_steps, bead = _read_extras(path)
@@ -127,6 +144,20 @@ def read_orientations(paths: PathLike | Sequence[PathLike], unit: str) -> tuple[
         total += tables.taken(bead, there)
     total *= factor / len(files)
     return steps, total
+
+
+def _read_plain_members(path: PathLike, unit_eV: float) -> tuple[Integers | None, Array]:
+    comments, values = tables.read_rows(path, "i-PI")
+    table = tables.name_columns(path, comments, values)
+    members = [x.values for x in table.columns if x.name not in ("step", "time")]
+    if len(members) < 2 or any(map(_COLUMN.match, comments)):
+        raise QuorumError(
+            f"{path}: expected lines '#EXTRAS(committee_pot)# Step: 10' of i-PI, or a table with a "
+            "column for each member; give the file of the member energies"
+        )
+    step = table.get("step")
+    steps = step and tables.whole_numbers(path, "step", step.values)
+    return steps, unit_eV * np.column_stack(members)[:, None]
 
 
 def _read_extras(path: PathLike) -> tuple[Integers, Array]:

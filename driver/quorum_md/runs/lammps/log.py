@@ -131,6 +131,7 @@ class ThermoTable:
     displacements: tuple[Displacements, ...] = ()  # that pair_style quorum has recorded
     learned_at: int = 0  # step of the first row after fix quorum/swap has learned its chains
     unread: str = ""  # the reason why it has no rows, with advice
+    damage: str = ""  # a sentence on a damaged row, which refuses the table if it is used
     numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
     is_integrated_twice: bool = False  # by a warning of LAMMPS
     is_cut_off: bool = False  # the log ends within it, as LAMMPS still runs or was stopped
@@ -505,7 +506,7 @@ class _Reader:
             table = replace(table, learned_at=int(np.nan_to_num(steps[n_rows - 1])) + 1)
         with np.errstate(invalid="ignore"):  # a line of `fix print` may begin with inf
             chosen = _rows_of_thermo(steps, self.interval_now, finished)
-        self._refuse_damaged(table, steps, chosen, finished)
+        table = replace(table, damage=self._find_damage(table, steps, chosen, finished))
         table = replace(table, values=taken(table.values, chosen), n_atoms=self.n_atoms)
         last = float(table.column("Step")[-1])
         self.step = int(last) if finished and last.is_integer() else None
@@ -520,10 +521,10 @@ class _Reader:
         self.tables.append(replace(table, unread=unread))
         self.step = None if self.step is None or n_steps is None else self.step + n_steps
 
-    def _refuse_damaged(
+    def _find_damage(
         self, table: ThermoTable, steps: Array, chosen: NDArray[np.bool_], at_last_step: bool
-    ) -> None:
-        """Raise `QuorumError` for a line with numbers in the place of a missing row.
+    ) -> str:
+        """Return a sentence on a line with numbers in the place of a missing row, or "".
 
         Other such lines are from `fix print`. Those after the last row of a killed run are left out
         with a warning.
@@ -535,13 +536,14 @@ class _Reader:
         place = np.searchsorted(np.flatnonzero(chosen), n_before)
         damaged = np.concatenate([[True], missing, [at_last_step]])[place]
         if damaged.any():
-            raise QuorumError(
+            return (
                 f"{self.path}, line {lines[damaged][0]}: a row is damaged, expected "
                 f"{len(table.names)} numbers as in the header at line {table.line}; delete this "
                 "line, or repair it"
             )
         if n_left_out := int((place == chosen.sum()).sum()):
             warn(f"{self.path}: left out: {n_left_out} line(s) at its end, which are incomplete")
+        return ""
 
 
 def step_count(word: str) -> int | None:

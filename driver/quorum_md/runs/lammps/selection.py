@@ -94,7 +94,12 @@ def select(
     same = _with_energy(same, last, left_out)
     same = _of_one_state(same, last, every, left_out, named and bool(numbers))
     same = _with_regular_rows(same, left_out)
+    for table in (x for x in same if x.damage):
+        raise QuorumError(table.damage)
     notes += _listed(left_out)
+    notes += [
+        f"run {x.number}, which is not averaged, has a damaged row" for x in every if x.damage
+    ]
     if earlier := [t for t in every if t.departures and t.number < last.number and t not in same]:
         first = earlier[0].departures[0]
         notes.append(

@@ -140,6 +140,8 @@ class _Ladder:
     def logs(self) -> list[list[ThermoTable]]:
         """The log of each replica; raises `QuorumError` if they differ in more than temperature."""
         logs = [read_log(f"{self.path}.{k}") for k in range(len(self._exchanges[0].names) - 1)]
+        for table in (x for log in logs for x in log if x.damage):
+            raise QuorumError(table.damage)
         models = [{c[1] for table in log for c in table.commands if c[0] == MODEL} for log in logs]
         for log, digests in zip(logs, models, strict=True):
             if digests != models[0]:

@@ -1,0 +1,172 @@
+"""`quorum remd` as a Python function."""
+
+from __future__ import annotations
+
+import io
+import math
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+from ase.io.lammpsdata import write_lammps_data
+
+from ..analysis import load_runs
+from ..base.checks import expect
+from ..base.files import CONTINUE, STOPPED, writing
+from ..base.generated_run_file import merge_tables, write_run_file
+from ..base.tables import PathLike
+from ..errors import QuorumError, UnfinishedError
+from ..lammps import plugin
+from ..lammps.process import first_error, run_quorum
+from ..models.dft.handover import SCRIPT, write_calculator
+from ..runs.conditions import is_made_of_cubes
+from ..runs.run import Run
+from .input import read_remd
+
+_DATA = "atoms.data"
+_STRUCTURE = f"""units metal
+read_data {_DATA}
+velocity all create ${{temperature}} ${{seed}} mom yes
+"""
+_OF_MEMBERS = b"\n\nmembers = given if isinstance(given, list) else [given]\n"
+_LONGEST_STEP_FS = 2.0
+_STEP_OF_HYDROGEN_FS = 0.5
+_FEWEST_TRIALS = 10  # of swaps in ten steps
+
+
+def replica_exchange(
+    atoms: Atoms | PathLike,
+    *,
+    model: Any = None,
+    temperatures_K: Sequence[float] = (),
+    pressure_GPa: float | None = None,
+    swaps: bool = True,
+    attempts: int = 400,
+    surrogate: bool = False,
+    timestep_fs: float | None = None,
+    folder: PathLike = "replica_exchange",
+    ranks: int = 1,
+    settings: Mapping[str, Mapping[str, Any]] | None = None,
+) -> list[Run]:
+    """Run a replica exchange in LAMMPS, as `quorum remd` does, and return its states.
+
+    All work is kept in a folder. So the same call resumes after an interruption, a finished one
+    returns at once, and more `attempts` extend the run.
+
+    Args:
+        atoms: the periodic box with which all replicas begin. Or a run.toml, which then takes no
+            other argument but `ranks`.
+        model: a model file or the name of a shipped model; an ASE calculator, a list of them, or a
+            function that makes either.
+        temperatures_K: that of each state, in rising order.
+        pressure_GPa: that of all states; None keeps the volume.
+        swaps: let unlike atoms swap their places by Monte Carlo.
+        attempts: exchanges to try. Each follows 20 steps, or one stretch of the surrogate.
+        surrogate: a fast model is fitted to `model`, and proposes the frames that this accepts.
+        timestep_fs: by default 2 fs, or less for light atoms.
+        folder: place of the generated run.toml and of the run.
+        ranks: MPI ranks that the function starts.
+        settings: further keys of run.toml by table, as in ``{"run": {"seed": 2}}``.
+
+    Returns:
+        A run for each state, with its trajectory, for `averages_of`.
+
+    Raises:
+        UnfinishedError: the time limit was reached first.
+        QuorumError: bad input, a folder of other input, or a failure of the run.
+    """
+    if not isinstance(atoms, Atoms):
+        is_path = isinstance(atoms, str | os.PathLike)
+        expect(is_path, "atoms", type(atoms).__name__, "Atoms, or the path of a run.toml")
+        if model is not None or len(temperatures_K) or settings:
+            raise QuorumError("atoms: a run file takes no arguments but ranks; put them into it")
+        return _run_file(Path(atoms), ranks)
+    expect(model is not None, "model", None, "a model file, a shipped model or a calculator")
+    expect(atoms.pbc.all() and atoms.cell.rank == 3, "atoms", "an open box", "a periodic one")
+    elements = [*dict.fromkeys(atoms.symbols)]
+    is_file = isinstance(model, str | os.PathLike)
+    n_trials = max(len(atoms) // 2 if is_file else 0, _FEWEST_TRIALS)
+    script = _write_dynamics(atoms, timestep_fs, pressure_GPa, n_trials if swaps else 0)
+    files = {_DATA: _format_data(atoms, elements), "in.structure": _STRUCTURE.encode()}
+    files["in.remd"] = script.encode()
+    root = Path(folder)
+    _check_folder(root, files)
+    if not is_file:
+        files |= write_calculator((lambda: [*model]) if isinstance(model, list | tuple) else model)
+        files[SCRIPT] += _OF_MEMBERS
+    given = {
+        "state": {"temperatures_K": [*map(float, temperatures_K)], "pressure_GPa": pressure_GPa},
+        "potential": {"model": model if is_file else None, "surrogate": surrogate or None},
+        "lammps": {"structure": "in.structure", "script": "in.remd"},
+        "exchange": {"attempts": attempts},
+    }
+    tables = merge_tables(given, settings or {})
+    tables["potential"] = {"model": SCRIPT, "elements": elements} | tables.get("potential", {})
+    tables["exchange"] = ({} if surrogate else {"steps": 20}) | tables["exchange"]
+    tables["output"] = {"trajectory": 1} | tables.get("output", {})
+    with writing(root, CONTINUE):
+        root.mkdir(parents=True, exist_ok=True)
+    write_run_file(root / "run.toml", "replica_exchange", tables, files)
+    return _run_file(root / "run.toml", ranks)
+
+
+def _format_data(atoms: Atoms, elements: list[str]) -> bytes:
+    """Return a box as a data file of LAMMPS, whose types are these elements."""
+    text = io.StringIO()
+    box = Atoms(
+        atoms.numbers, atoms.positions, cell=atoms.cell, masses=atoms.get_masses(), pbc=True
+    )
+    box.wrap()
+    write_lammps_data(text, box, specorder=elements, masses=True, reduce_cell=True)
+    return text.getvalue().encode()
+
+
+def _write_dynamics(
+    atoms: Atoms, timestep_fs: float | None, pressure_GPa: float | None, n_trials: int
+) -> str:
+    """Return the script of Langevin dynamics, with a barostat and with swaps if they are wanted."""
+    usual_fs = min(_STEP_OF_HYDROGEN_FS * math.sqrt(atoms.get_masses().min()), _LONGEST_STEP_FS)
+    timestep_ps = 1e-3 * (timestep_fs or round(usual_fs, 1))
+    move = "nve"
+    if pressure_GPa is not None:
+        freedom = "aniso" if np.allclose(atoms.cell.angles(), 90) else "tri"
+        freedom = "iso" if is_made_of_cubes(atoms.cell.array) else freedom
+        barostat = f"${{pressure}} ${{pressure}} {500 * timestep_ps:g}"
+        move = f"nph {freedom} {barostat} ptemp ${{temperature}}"
+    lines = [
+        f"timestep {timestep_ps:g}",
+        f"fix move all {move}",
+        f"fix bath all langevin ${{temperature}} ${{temperature}} {100 * timestep_ps:g} ${{seed}}",
+    ]
+    if n_trials and len({*atoms.numbers}) > 1:
+        lines.append(f"fix swaps all quorum/swap 10 {n_trials} ${{chain_seed}} ${{temperature}}")
+    return "\n".join([*lines, ""])
+
+
+def _check_folder(root: Path, files: Mapping[str, bytes]) -> None:
+    """Raise `QuorumError` if a run has begun in a folder with other files than these."""
+    if not ((root / "run.toml").is_file() and any(root.glob("*/checkpoints/*"))):
+        return
+    for name, content in files.items():
+        if (root / name).is_file() and (root / name).read_bytes() != content:
+            raise QuorumError(
+                f"{root}: has a run with other atoms or other dynamics ({name}); give the same "
+                "arguments, or another folder"
+            )
+
+
+def _run_file(path: Path, ranks: int) -> list[Run]:
+    """Begin or resume a run file in processes of its own, and read its record."""
+    file = read_remd(str(path))
+    plugin.build()
+    has_begun = any(file.folder.glob("checkpoints/*")) or (file.folder / "surrogate").is_dir()
+    words = ["remd", path.name, *(["--resume"] if has_begun else [])]
+    code = run_quorum(words, path.parent, ranks, "replica exchange")
+    if code == STOPPED:
+        raise UnfinishedError(f"{path}: was stopped before its end; call again to resume")
+    if code:
+        raise QuorumError(first_error(path.with_name("output.txt")))
+    return load_runs(file.folder / "records.h5", each="temperature")

@@ -1,0 +1,1 @@
+"""Read the input and the outputs of GPUMD."""

@@ -1,0 +1,123 @@
+"""Read the files that add members or observables to a run: frames, COLVAR and plain tables."""
+
+from __future__ import annotations
+
+import re
+import warnings
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from ..base import tables
+from ..base.tables import Column, PathLike, Table
+from ..base.text import read_head
+from ..errors import QuorumError, QuorumWarning
+from ..units import ipi_unit
+from . import colvar, extxyz
+from .bias_energy import choose_time_fs, find_inputs
+from .conditions import Trait
+from .ipi import outputs
+from .join import Members, Rows, add_column, convert_times
+from .plumed import TIMES_FS
+from .run import Run
+
+_OF_AVE_TIME = re.compile(rb"# Time-averaged data for fix (\S+)")
+
+
+def read_members(path: PathLike, is_frames: bool, run: Run, unit: str, **options: Any) -> Members:
+    """Read the member energies in extended XYZ, in extras of i-PI or in a plain table.
+
+    Args:
+        unit: that of the extras or the table.
+        options: keywords of `extxyz.load_run`.
+    """
+    if not is_frames:
+        steps, energies_eV = outputs.read_orientations(path, unit)
+        return Members(Rows(str(path), len(energies_eV), steps), energies_eV[:, 0])
+    scored = _read_frames(path, run, **options)
+    if scored.energies_eV.shape[1] < 2:
+        raise QuorumError(f"{path}: has no {extxyz.MEMBERS}; add it with `quorum score`")
+    return Members(_list_rows(scored, run), scored.energies_eV, scored)
+
+
+def _read_frames(path: PathLike, run: Run, **options: Any) -> Run:
+    with warnings.catch_warnings():  # its frames may be of several states
+        warnings.filterwarnings("ignore", ".* averages to ", QuorumWarning)
+        options |= {"temperature_K": run.temperature_K, "discard": 0, "is_compared": False}
+        return extxyz.load_run(path, **options)
+
+
+def _list_rows(frames: Run, run: Run) -> Rows:
+    """Return the steps of frames as a run counts them."""
+    if Trait.TIMED_FRAMES in run.traits and run.timestep_fs and (time := frames.table.get("time")):
+        steps = np.floor(time.values / run.timestep_fs + 0.4).astype(np.int64)
+        return Rows(frames.table.path, len(steps), steps)
+    is_counted = extxyz.COUNTED in frames.notes
+    return Rows(frames.table.path, len(frames.steps), None if is_counted else frames.steps)
+
+
+def join_column(
+    run: Run, path: Path, is_frames: bool, column: str, name: str, timestep_fs: float | None
+) -> Run:
+    """Return the frames of a run that a file has, with a `column` of the file under a new name.
+
+    `timestep_fs` replaces that of the run, for a file with times.
+    """
+    head = read_head(path, "a table of numbers")
+    if is_frames:
+        frames = _read_frames(path, run)
+        table, rows = frames.table, _list_rows(frames, run)
+    elif b"#! FIELDS" in head:
+        table, rows = _read_colvar(run, path, column, timestep_fs)
+    else:
+        table = outputs.read_properties(path, may_be_plain=True)
+        rows = _find_steps(table, timestep_fs or run.timestep_fs)
+    found: Column = table.column(column)
+    ending = f"_{found.name.rpartition('_')[2]}" if found.committee and found.name != column else ""
+    run = add_column(run, rows, replace(found, name=name + ending))
+    match = _OF_AVE_TIME.match(head)
+    return _add_role_of_fix(run, match[1].decode(), name) if match else run
+
+
+def _read_colvar(run: Run, path: Path, column: str, given_fs: float | None) -> tuple[Table, Rows]:
+    """Return the rows of COLVAR at the steps of a run."""
+    table, mixture = colvar.last_rows(path)
+    if mixture:
+        raise QuorumError(mixture)
+    timestep_fs = given_fs or colvar.own_timestep_fs(run)
+    if timestep_fs is None:
+        raise QuorumError(f"{path}: the time step is not known; give --timestep in fs")
+    unit_fs = choose_time_fs(find_inputs(run, [column.partition(".")[0]]), None) or TIMES_FS["ps"]
+    frames, rows = colvar.pair_with_run(run, table, timestep_fs, unit_fs)
+    return table.take(rows), Rows(str(path), len(rows), run.steps[frames])
+
+
+def _find_steps(table: Table, timestep_fs: float | None) -> Rows:
+    """Return the rows of a table, with the steps that it states or that follow from its times."""
+    n_rows = len(table.columns[0].values)
+    if step := table.get("step"):
+        return Rows(table.path, n_rows, tables.whole_numbers(table.path, "step", step.values))
+    if not (time := table.get("time")):
+        return Rows(table.path, n_rows)
+    if not (unit_fs := time.unit and ipi_unit("time", time.unit)):
+        raise QuorumError(
+            f"{table.path}: its time has no unit; name that column time{{picosecond}} or "
+            "time{femtosecond}"
+        )
+    return Rows(table.path, n_rows, convert_times(table.path, unit_fs * time.values, timestep_fs))
+
+
+def _add_role_of_fix(run: Run, identity: str, name: str) -> Run:
+    """Mark a column of `fix ave/time` as a mean over steps, unless the log shows that it is none."""
+    pattern = re.compile(rf"fix\s+{re.escape(identity)}\s+\S+\s+ave/time\s+\S+\s+(\S+)(.*)")
+    logs = filter(lambda x: Path(x).is_file(), run.table.files) if run.dump_facts else ()
+    lines = (line for log in logs for line in tables.text_lines(log, "LAMMPS") if "$" not in line)
+    matches = [match for line in lines if (match := pattern.match(line))]
+    roles = run.roles
+    if any(re.search(r"\bave\s+(running|window)", match[2]) for match in matches):
+        roles = replace(roles, accumulated=(*roles.accumulated, name))
+    elif not matches or any(match[1] != "1" for match in matches):
+        roles = replace(roles, block_averages=(*roles.block_averages, name))
+    return replace(run, roles=roles)
