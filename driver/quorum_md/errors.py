@@ -8,7 +8,8 @@ import errno
 import os
 import sys
 import warnings
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 _FULL = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS, errno.EIO, errno.ESTALE}
@@ -113,6 +114,19 @@ def few(names: Iterable[str]) -> str:
 def warn(message: object) -> None:
     """Issue a sentence or a `Reason` as a `QuorumWarning` that points at the caller's caller."""
     warnings.warn(QuorumWarning(message), stacklevel=3)
+
+
+@contextmanager
+def hold_warnings(output: list[str]) -> Iterator[None]:
+    """Show the warnings of a block at its end, each once, unless the lines `output` have them."""
+    try:
+        with warnings.catch_warnings(record=True) as caught:
+            yield
+    finally:
+        said = " ".join(" ".join(output).split())
+        for text, found in {" ".join(str(x.message).split()): x for x in caught}.items():
+            if text not in said:
+                warnings.showwarning(found.message, found.category, found.filename, found.lineno)
 
 
 def _show_warning(message, category, filename, lineno, file=None, line=None) -> None:  # type: ignore[no-untyped-def]

@@ -2,8 +2,8 @@
 
     python tests/benchmarks/surrogate_exchange.py FOLDER [--systems CoCrNi ...] [--nep unep.txt]
 
-Finished runs in FOLDER are kept. VMoTaW and CuPdAu need the package nep-adapters, and the file of
-UNEP-v1 (Song et al. 2024, doi:10.1038/s41467-024-54554-x). The direct runs of the crystals have
+Finished runs in FOLDER are kept. VMoTaW, CuPdAu and Ag need the package nep-adapters and the file
+of UNEP-v1 (Song et al. 2024, doi:10.1038/s41467-024-54554-x). The direct runs of the crystals have
 learned chains of swaps. A call is one evaluation of the whole box, labels included.
 """
 
@@ -45,6 +45,7 @@ SNAP = f"""pair_style hybrid/overlay zbl 4 4.8 snap
 pair_coeff 1 1 zbl 73 73
 pair_coeff * * snap {POTENTIALS}/Ta06A.snapcoeff {POTENTIALS}/Ta06A.snapparam Ta
 """
+SILVER = f"pair_style eam\npair_coeff 1 1 {POTENTIALS}/Ag_u3.eam\n"  # only melts the first box
 MELTING = """fix heat all nvt temp 7000 4000 0.1
 timestep 0.003
 run 1000
@@ -69,6 +70,7 @@ SYSTEMS = {
     "CoCrNi": System(("Co", "Cr", "Ni"), "fcc 3.58", 3, "meam", (1000, 1120), True, 1200, 600),
     "CuPdAu": System(("Cu", "Pd", "Au"), "fcc 3.95", 3, "nep", (600, 675), True, 800, 600),
     "Ta": System(("Ta",), "fcc 4.35", 3, "snap", (3600, 4000), True, 1200, 900),
+    "Ag": System(("Ag",), "fcc 4.35", 3, "nep", (1400, 1550), True, 1000, 600),
 }
 
 
@@ -80,7 +82,8 @@ def write_structure(system: System) -> str:
     lines += [f"set type 1 type/subset {k} {n_each} {k}" for k in range(2, n_types + 1)]
     lines += [f"mass {k} {mass_Da(x)}" for k, x in enumerate(system.elements, 1)]
     lines += ["velocity all create ${temperature} ${seed} mom yes", ""]
-    return "\n".join(lines) + (SNAP + MELTING if system.potential == "snap" else "")
+    melting = {"snap": SNAP, "nep": SILVER}[system.potential] + MELTING if n_types == 1 else ""
+    return "\n".join(lines) + melting
 
 
 def write_dynamics(system: System) -> str:

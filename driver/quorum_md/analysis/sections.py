@@ -170,8 +170,8 @@ def average(run: RunsLike, observable: ObservableLike, **options: Any) -> Reweig
     names = [f"{x.name} at {section.name}" for section in sections for x, _ in section.results]
     if len(names) > 1:
         raise QuorumError(
-            f"{observable!s:.60}: gives {len(names)} averages ({names[0]}, …), expected one; name one, "
-            "or call averages_of"
+            f"{observable!s:.60}: gives {len(names)} averages ({names[0]}, …), expected one; "
+            "name one, or call averages_of"
         )
     return sections[0].results[0][1]
 
@@ -534,17 +534,18 @@ def _find_folder(frames: Run) -> Path:
     return Path(frames.table.files[0]).parent if frames.table.files else Path()
 
 
-def describe_members(section: Section) -> list[str]:
+def describe_members(*sections: Section) -> list[str]:
     """Return lines on the distances of the members, and on the interval that a few of them give."""
-    averages = [result for _, result in section.results]
-    fullest = max(averages, key=lambda result: result.n_frames)
-    if fullest.n_members < 2:
+    averages = [[result for _, result in section.results] for section in sections]
+    fullest = [max(own, key=lambda result: result.n_frames) for own in averages]
+    frames = sections[0].frames
+    if fullest[0].n_members < 2:
         return []
-    lines = [describe_interval(fullest.n_members, find_calibration(section.frames))]
-    if fullest.distances is not None:
-        is_expanded = any(result.method == "cumulant" for result in averages)
-        has_limit = is_expanded and not section.frames.committee_run().is_linear
-        lines.insert(0, describe_distances(fullest.distances, has_limit=has_limit))
+    lines = [describe_interval(fullest[0].n_members, find_calibration(frames))]
+    if distances := [x.distances for x in fullest if x.distances is not None]:
+        is_expanded = any(result.method == "cumulant" for own in averages for result in own)
+        has_limit = is_expanded and not frames.committee_run().is_linear
+        lines.insert(0, describe_distances(np.max(distances, axis=0), has_limit=has_limit))
     return [*filter(None, lines)]
 
 

@@ -196,8 +196,8 @@ def run_curie(args: argparse.Namespace) -> None:
     anisotropy = couplings.anisotropy_eV if axis is None else axis
     both = curie.sampling_error, curie.model_error_or_bound
     sampling, model = (f"{error:.1g}" if error < 1 else f"{error:.0f}" for error in both)
-    model = f"< {model}" if is_bound(curie.model_error) else model
-    errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if several else "")
+    model = f", model error < {model}" if is_bound(curie.model_error) else f" ± {model} (model)"
+    errors = f"± {sampling} (sampling)" + (model if several else "")
     bound = ", an upper bound" if couplings.isotropic and not anisotropy.any() else ""
     kind = "isotropic" if couplings.isotropic else "anisotropic"
     members = f", the mean of {couplings.n_members} members" if several else ""

@@ -16,7 +16,7 @@ from ..averages.explain import explain
 from ..base.checks import FIGURE_WIDTH_MM, at_most, expect
 from ..base.outputs import FigureFile, TableFile
 from ..base.values import split_numbers
-from ..errors import QuorumError, warn
+from ..errors import QuorumError, hold_warnings, warn
 from ..exchange.records import read_exchange
 from ..exchange.report import figure as exchange_figure
 from ..figures import draw, save, series
@@ -39,6 +39,16 @@ def run_reweight(args: argparse.Namespace) -> int:
     check_options(args)
     if args.locate is not None:
         return run_locate(args, runs_of(args), reading(args))
+    lines: list[str] = []
+    with hold_warnings(lines):
+        code = _average_and_write(args, lines)
+    if lines:
+        print("\n".join(lines))
+    return code
+
+
+def _average_and_write(args: argparse.Namespace, lines: list[str]) -> int:
+    """Write the files that are asked for, add the text to `lines`, and return the exit code."""
     figures = _figures(args.plot, [f"{kelvin:g}K" for kelvin in args.at_temperature or ()])
     function = None if args.function is None else load_function(args.function)
     runs, files = runs_of(args), args.trajectory or ()
@@ -78,15 +88,14 @@ def run_reweight(args: argparse.Namespace) -> int:
     if args.json and write_report(args.json, report_of(sections, each=args.each, **options)):
         return int(bool(missed))
     is_verbose = args.explain or getattr(args, "verbose", False)
-    lines = table(sections) + footer(sections, default=not args.observable, verbose=is_verbose)
+    lines += table(sections) + footer(sections, default=not args.observable, verbose=is_verbose)
     if args.explain:
         if args.discard == "auto":
             lines += ["", _START]
         lines += _explained(sections)
-    print("\n".join(lines))
     if args.require is not None:
         text = f"not reached by {'; '.join(missed)}" if missed else "reached"
-        print(f"required ± {args.require:g}: {text}")
+        lines.append(f"required ± {args.require:g}: {text}")
     return int(bool(missed))
 
 

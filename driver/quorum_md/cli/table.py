@@ -1,6 +1,7 @@
 """Averages as text: a table for the terminal, and columns for a file."""
 
 import math
+import re
 import textwrap
 from collections.abc import Sequence
 
@@ -28,6 +29,8 @@ from ..runs.columns import Observable
 from ..runs.run import HEAT_CAPACITY
 
 _WIDTH = 98
+_MOST_APART = 2  # sections that have their own lines under the table
+_NUMBER = re.compile(r"((?<![\w.])-?\d+(?:\.\d+)?(?:e[-+]\d+)?)")
 _TOO_SHORT = Kind.SHORT_RUN, Kind.SLOW_DIFFUSION, Kind.FEW_SWAPS
 _IMPLIED_BY = {  # reasons that say nothing new beside these others; JSON has them
     Kind.DRIFT: _TOO_SHORT,
@@ -191,15 +194,29 @@ def footer(sections: Sequence[Section], *, default: bool, verbose: bool = True) 
         default: no observable was named.
         verbose: also the notes that change nothing for the reader.
     """
-    facts = {
-        section.name: [x for x in _facts(section, default) if verbose or not isinstance(x, Detail)]
-        for section in sections
-    }
+    is_brief = len(sections) > _MOST_APART and not verbose
+    alike: dict[object, dict[str, str]] = {}  # the versions of a line, by their sections
+    for section in sections:
+        described = sections if is_brief else [section]
+        for line in [*_describe_method(described), *_facts(section, default)]:
+            key = (*_NUMBER.split(line)[::2],) if is_brief else line
+            if verbose or not isinstance(line, Detail):
+                is_taken = alike.get(key, {}).get(section.name, line) != line
+                alike.setdefault(line if is_taken else key, {})[section.name] = line
     lines = [""]
-    for line in dict.fromkeys(line for own in facts.values() for line in own):
-        where = [name for name, own in facts.items() if line in own]
-        lines.append(line if len(where) == len(facts) else f"{', '.join(where)}: {line}")
+    for versions in alike.values():
+        line = _give_ranges([*versions.values()])
+        lines.append(line if len(versions) == len(sections) else f"{', '.join(versions)}: {line}")
     return wrapped(lines)
+
+
+def _give_ranges(lines: Sequence[str]) -> str:
+    """Return one line for several that differ in their numbers only: "491 … 864 frames"."""
+    pieces = []
+    for versions in zip(*map(_NUMBER.split, lines), strict=True):
+        ends = sorted({*versions}, key=float) if len({*versions}) > 1 else versions[:1]
+        pieces.append("\u00a0…\u00a0".join(dict.fromkeys([ends[0], ends[-1]])))
+    return "".join(pieces)
 
 
 def wrapped(lines: Sequence[str]) -> list[str]:
@@ -209,21 +226,28 @@ def wrapped(lines: Sequence[str]) -> list[str]:
     return [part.replace("\u00a0", " ") for part in wrapped]
 
 
-def _facts(section: Section, default: bool) -> list[str]:
-    frames, results = section.frames, section.results
-    first, averages = results[0][1], [result for _, result in results]
+def _describe_method(sections: Sequence[Section]) -> list[str]:
+    """Return a line on the method and the frames of some sections, and lines on their members."""
+    averages = [result for section in sections for _, result in section.results]
     method = "one potential"
-    if first.n_members > 1:
+    if averages[0].n_members > 1:
         names = {"direct": "direct reweighting", "cumulant": "cumulant expansion"}
         names["lattice"] = "a lattice model"
         reweighted = [x for x in averages if len(x.own_runs) < x.n_members]
         method = " or ".join(dict.fromkeys(names[x.method] for x in reweighted)) or "their own runs"
         method = ", ".join(filter(None, [f"members by {method}", second_order(reweighted)]))
-    lines = [
-        f"{method}; {first.n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
-        f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K",
+    extents = [
+        f"{results[0][1].n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
+        f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K"
+        for frames, _, results, *_ in sections
     ]
-    lines += describe_members(section)
+    return [f"{method}; {_give_ranges(extents)}", *describe_members(*sections)]
+
+
+def _facts(section: Section, default: bool) -> list[str]:
+    frames, results = section.frames, section.results
+    first = results[0][1]
+    lines: list[str] = []
     if frames.table.models:
         lines.append(Detail(f"model: {with_digests(frames.table.models)}"))
     if first.n_members > 1:

@@ -19,7 +19,7 @@ from ..base.reasons import Kind
 
 
 def rank_members(result: Reweighted, soft: Sequence[int]) -> list[int]:
-    """Return all members: in turn the farthest and the `soft` ones, which begin with the softest."""
+    """Return all members: in turn the farthest and the `soft` ones, the softest first."""
     far = np.argsort(-result.sigma_h, kind="stable").tolist()
     turns = chain.from_iterable(zip_longest(far, soft))
     return [*dict.fromkeys(member for member in turns if member is not None)]

@@ -110,7 +110,7 @@ def _find_steps(table: Table, timestep_fs: float | None) -> Rows:
 
 
 def _add_role_of_fix(run: Run, identity: str, name: str) -> Run:
-    """Mark a column of `fix ave/time` as a mean over steps, unless the log shows that it is none."""
+    """Mark a column of `fix ave/time` as a mean over steps, unless the log shows otherwise."""
     pattern = re.compile(rf"fix\s+{re.escape(identity)}\s+\S+\s+ave/time\s+\S+\s+(\S+)(.*)")
     logs = filter(lambda x: Path(x).is_file(), run.table.files) if run.dump_facts else ()
     lines = (line for log in logs for line in tables.text_lines(log, "LAMMPS") if "$" not in line)

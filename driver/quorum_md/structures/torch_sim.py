@@ -53,7 +53,7 @@ def is_of_torch_sim(path: PathLike) -> bool:
 
 
 def read_arrays(path: PathLike, without: tuple[str, ...] = ()) -> dict[str, Recorded]:
-    """Return the arrays of a trajectory but some, by their names; `QuorumError` if it is damaged."""
+    """Return all arrays but some, by their names; raises `QuorumError` for a damaged file."""
     import h5py
 
     arrays = {}

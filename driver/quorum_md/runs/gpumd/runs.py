@@ -75,7 +75,7 @@ def load_runs(
     for stage in (x for x in stages if not numbers or x.number in numbers):
         ensemble = stage.ensemble
         if ensemble.problem or len(rows[stage.number][0]) < 2:
-            left_out[stage.number] = ensemble.problem or "it has no rows"
+            left_out[stage.number] = ensemble.problem or "thermo.out has no rows of it"
         elif not _is_at(ensemble.temperature_K, temperature_K):
             left_out[stage.number] = f"it is at {ensemble.temperature_K:g} K"
         elif groups and _continues(stage, groups[-1][-1]):
@@ -115,7 +115,7 @@ def _count_thermo_steps(stage: Stage) -> int:
 
 
 def _read_rows(path: Path, stages: Sequence[Stage]) -> dict[int, tuple[Integers, Array]]:
-    """Return the steps (n,) and the rows (n, K, m) of K potentials for each stage, by its number."""
+    """Return the steps (n,) and the rows (n, K, m) of K potentials, by the stage's number."""
     found = {x.number: (np.empty(0, np.int64), np.empty((0, 1, 18))) for x in stages}
     observers = [*takewhile(Path.is_file, (path.with_name(f"observer{k}.out") for k in count()))]
     for files, interval in (

@@ -59,6 +59,8 @@ class Stage:
         first, *others = map(number, words[:3] if "mttk" not in style else _after(words, "temp"))
         if first != others[0] and not self.find("multi_replica"):
             return Ensemble(problem=f"its temperature goes from {first:g} to {others[0]:g} K")
+        if others[1:] and others[1] > self.n_steps:
+            return Ensemble(problem="its thermostat is slower than the whole run")
         if style == "npt_mttk":
             return _read_mttk(first, words)
         if style == "npt_scr":

@@ -101,7 +101,7 @@ def load_run(
     """Read and match the files of one i-PI run.
 
     Args:
-        properties: output of <properties>, or a plain table; None: the file that `input_path` names.
+        properties: output of <properties>, or a plain table; None: the one that the input names.
         committee: output of <trajectory extra_type='committee_pot'>, a file per bead; empty: the
             files that `input_path` names; None: one potential, without a model error.
         temperature_K: needed without `input_path`, or to choose a state of a replica exchange.
