@@ -31,7 +31,7 @@ def test_influences_sum_to_the_shifts(method, order, paired, weighted):
         order=order, weights=weights, committee="paired" if paired else None,
     )  # fmt: skip
     source = with_mean(energies) if paired else x[:, :2]
-    _, shifts = frame_influence(source, run, method=method, order=order)
+    _, (shifts,) = frame_influence(source, run, method=method, order=order)
     members = whole.members.reshape(5, -1)
     np.testing.assert_allclose(shifts, members - members.mean(axis=0), atol=1e-12)
 

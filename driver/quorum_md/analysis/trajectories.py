@@ -34,6 +34,7 @@ from ..observables.structure import choose_rdf_cutoff_A
 from ..runs.columns import Observable
 from ..runs.conditions import Trait
 from ..runs.dielectric import CONSTANT, TENSOR, column_of, sources_in, without_crystal
+from ..runs.extxyz import COUNTED
 from ..runs.fluctuations import fluctuation_named
 from ..runs.frame_rows import (
     check_system,
@@ -167,7 +168,8 @@ class TrajectoryObservables:
         keeps_elements = True
         has_order = any(name.partition(":")[0] in _CHEMICAL_ORDERS for name in names)
         for run, files in zip(runs, trajectories, strict=True):
-            files = open_files(run, files)
+            moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
+            files = open_files(run, files if moving else [_count_own(run, x) for x in files])
             run = doubt_unsorted_frames(run, files)
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
@@ -179,7 +181,6 @@ class TrajectoryObservables:
             for quantity, text in sources:
                 of, crystal = without_crystal(text)
                 requests.append(Source(function(of), quantity, crystal))
-            moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
             watched = Survey(files[0], run, for_lattice=has_order)
@@ -438,6 +439,14 @@ def open_files(
             "one for each; give those of all beads, and i-PI's --input"
         )
     return [with_masses(x, run) for x in files]
+
+
+def _count_own(run: Run, file: Trajectory) -> Trajectory:
+    """Return a trajectory whose frames are counted, if they are the counted rows of its run."""
+    if COUNTED in run.notes and file.every is None and file.path in run.table.files:
+        file = copy(file)
+        file.every = 1
+    return file
 
 
 def assign_files(runs: Sequence[Run], files: Sequence[Sequence[_T]]) -> Sequence[Sequence[_T]]:

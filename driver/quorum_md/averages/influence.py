@@ -128,7 +128,7 @@ def _through_weights(moments: Moments, influence: Influence) -> Influence:
 
 
 def frame_influence(
-    a: Array, run: CommitteeRun, *, method: str, order: int = 1
+    a: Array, run: CommitteeRun, *, method: str, order: int = 1, starts: Sequence[int] = (0,)
 ) -> tuple[Array, Array]:
     """Contribution of every frame to the differences between the members' averages.
 
@@ -138,11 +138,12 @@ def frame_influence(
 
     Args:
         a: observable, as in `estimate`.
+        starts: the first frame of each of B stretches.
 
     Returns:
         (n,) standard deviation over the members of the contributions of a frame, rms over the
-        components of the observable; and (K, m) the sums over all frames, which are the averages of
-        the members less their mean.
+        components of the observable; and (B, K, m) the sums over each stretch. These add up to the
+        averages of the members less their mean.
     """
     h = run.reduced(slice(None))[:, :-1]
     w = run.weights.values[:, None]
@@ -159,11 +160,13 @@ def frame_influence(
     if a.ndim == 2:  # one observable for all members: its deviation times theirs
         da = a - mean
         factors -= factors.mean(axis=1, keepdims=True)
-        return factors.std(axis=1, ddof=1) * np.sqrt((da**2).mean(axis=1)), factors.T @ da
+        stretches = zip(np.split(factors, starts[1:]), np.split(da, starts[1:]), strict=True)
+        sums = np.array([x.T @ y for x, y in stretches])
+        return factors.std(axis=1, ddof=1) * np.sqrt((da**2).mean(axis=1)), sums
     common = a[:, :-1] - mean[-1]
     if method == "direct":
         parts = factors[:, :, None] * common
     else:
         parts = factors[:, :, None] * (a[:, :-1] - mean[:-1]) + w[:, :, None] * common
     parts -= parts.mean(axis=1, keepdims=True)
-    return np.sqrt(parts.var(axis=1, ddof=1).mean(axis=-1)), parts.sum(axis=0)
+    return np.sqrt(parts.var(axis=1, ddof=1).mean(axis=-1)), np.add.reduceat(parts, starts)

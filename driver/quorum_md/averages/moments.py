@@ -17,6 +17,7 @@ from .ensemble import ExchangeFrames, FrameRows, chunks
 from .timeseries import MAX_BLOCKS, block_length, block_means
 
 # limit of |h| in e^{−h}; with larger ones, direct reweighting has no frames left anyway
+_NO_OVERLAP = 1e-20  # sum of the products of two weights, each of which sums to 1
 _LARGEST = 300.0
 # most blocks of all replicas together, so that the time for a state does not grow with their number
 _BLOCKS_OF_REPLICAS = 8 * MAX_BLOCKS
@@ -162,14 +163,14 @@ class Summation:
 
     def by_state(self, n_frames: int) -> Sums:
         """(S,) sums over all frames, each weighted by its MBAR weight in one of S pooled states."""
-        by_chunk = []
+        by_state: dict[int, list[Sums]] = {}
         for rows in chunks(n_frames, self.size):
             w, h, a, states = self.frames(rows)
-            by_chunk.append(
-                [block_sums((w * x, h, a, states), len(w), self.direct) for x in states.T]
-            )
-        by_state = zip(*by_chunk, strict=True)
-        return concat_blocks([concat_blocks(parts).total() for parts in by_state])
+            for state, overlap in enumerate(w @ states):
+                if overlap > _NO_OVERLAP or state not in by_state:
+                    chunk = w * states[:, state], h, a, states[:, :0]
+                    by_state.setdefault(state, []).append(block_sums(chunk, len(w), self.direct))
+        return concat_blocks([concat_blocks(parts).total() for parts in by_state.values()])
 
     def of_run(self, run: slice) -> SeriesSums:
         """Sums over the blocks of an uninterrupted run."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
@@ -40,7 +40,10 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure, SubFigure
 
-_PARTS = np.arange(2, 21) / 20  # fractions of the run whose averages are drawn
+_N_STRETCHES = 20
+_PARTS = np.arange(2, _N_STRETCHES + 1) / _N_STRETCHES  # of the run, whose averages are drawn
+_MOST_AVERAGED_ANEW = 20_000  # frames of a run whose parts are analysed one by one
+_N_PIXELS = 1000
 _Item = tuple[Run, Observable, Reweighted]
 
 
@@ -90,10 +93,11 @@ def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]
                     ax.set_ylabel(name)
             else:
                 item = run, observable, result
-                _running(panels[0], item)
+                shares = _find_shares(item)
+                _running(panels[0], item, shares)
                 panels[0].set_title(_in_words(observable, result), loc="left", fontsize="small")
                 if result.n_members > 1:
-                    _influence(panels[1], item)
+                    _influence(panels[1], item, shares.of_frames)
                     _effective(panels[2], result)
             if average.axes or not has_legend:
                 legend(part, panels)
@@ -152,25 +156,78 @@ def _numbers(result: Reweighted) -> tuple[Array, ...]:
     return np.asarray(result.mean), np.asarray(result.statistical_error), model, result.every_member
 
 
-def _running(ax: Axes, item: _Item) -> None:
+class _Shares(NamedTuple):
+    """What the frames add to one number, to first order. Each run is cut into S stretches."""
+
+    of_frames: Array  # (n,) spread over the members of what a frame adds
+    weights: Array  # (S,) of each stretch, summed over the runs
+    mean: Array  # (S,) what a stretch adds to the mean, beyond its weight's part
+    members: Array  # (S, K) and to the differences of the members from it
+
+
+def _find_shares(item: _Item) -> _Shares:
+    run, observable, result = item
+    frames, values = run.committee_run(), observable.values
+    method = _get_method_of_frames(result)
+    if fluctuation := run.fluctuation(observable.name):
+        response = fluctuation.over(observable.divisor).response(run)
+        values = values_in_frames(response, frames, method)
+    elif observable.committee == "paired":
+        values = with_mean(values)
+    else:
+        values = values.mean(axis=1) if observable.committee else values
+        values = values.reshape(len(values), -1)
+    lengths = np.array(frames.weights.lengths)[:, None]
+    firsts = np.cumsum(lengths)[:, None] - lengths
+    starts = (firsts + lengths * np.arange(_N_STRETCHES) // _N_STRETCHES).ravel()
+    weights = frames.weights.values
+    driven = values.reshape(len(values), -1)[:, -1]
+    sums = [np.add.reduceat(x, starts) for x in (weights, weights * (driven - weights @ driven))]
+    of_frames, of_members = np.zeros(0), np.zeros((len(starts), 1, 1))
+    if result.n_members > 1:
+        options = {"method": method, "order": result.order, "starts": starts}
+        of_frames, of_members = frame_influence(values, frames, **options)  # type: ignore[arg-type]
+    sums.append(of_members[..., 0])
+    return _Shares(of_frames, *(sum(np.split(x, len(lengths))) for x in sums))  # type: ignore[arg-type]
+
+
+def _running(ax: Axes, item: _Item, shares: _Shares) -> None:
     """Draw the running average. Of several runs, the same fraction of each is averaged."""
     run, observable, whole = item
+    n_runs = len(run.frame_weights.lengths) if run.frame_weights else 1
+    is_long = len(run.steps) > _MOST_AVERAGED_ANEW
+    parts, *numbers = _sum_shares(whole, shares) if is_long else _average_parts(item)
+    rows = np.maximum(np.floor(parts * len(run.steps) + 1e-9).astype(int) - 1, 0)
+    _bands(ax, run.steps[rows] * 1.0 if n_runs == 1 else 100 * parts, *numbers)
+    xlabel = "averaged up to step" if n_runs == 1 else f"averaged part of {n_runs} runs / %"
+    ax.set(xlabel=xlabel, ylabel=_quantity(run, observable))
+    ax.locator_params(axis="x", nbins=4)  # steps have many digits
+
+
+def _average_parts(item: _Item) -> list[Array]:
+    """Return the fractions of a run that can be averaged, and the `_numbers` of each."""
+    run, _, whole = item
     weights = run.frame_weights
     lengths = (len(run.steps),) if weights is None else weights.lengths
     fractions = np.concatenate([np.arange(1, n + 1) / n for n in lengths])
-    x, partial_results = [], []
+    found = []
     for part in _PARTS:
         rows = np.flatnonzero(fractions <= part + 1e-9)
         with suppress(QuorumError):  # too few frames, or all alike
-            partial_results.append(whole if part == 1 else _average_of(item, rows))
-            x.append(run.steps[rows[-1]] if len(lengths) == 1 else 100 * part)
-    numbers = (np.array(column) for column in zip(*map(_numbers, partial_results), strict=True))
-    _bands(ax, np.array(x, dtype=float), *numbers)
-    xlabel = "averaged up to step"
-    if len(lengths) > 1:
-        xlabel = f"averaged part of {len(lengths)} runs / %"
-    ax.set(xlabel=xlabel, ylabel=_quantity(run, observable))
-    ax.locator_params(axis="x", nbins=4)  # steps have many digits
+            found.append((part, *_numbers(whole if part == 1 else _average_of(item, rows))))
+    return [np.array(column) for column in zip(*found, strict=True)]
+
+
+def _sum_shares(whole: Reweighted, shares: _Shares) -> list[Array]:
+    """Return `_average_parts` to first order in the noise, which is enough for a long run."""
+    mean, sampling, model, members = _numbers(whole)
+    weights = np.cumsum(shares.weights)[1:]
+    means = mean + np.cumsum(shares.mean)[1:] / weights
+    shifts = np.cumsum(shares.members, axis=0)[1:] / weights[:, None]
+    differences = members - mean + shifts - shifts[-1]
+    spreads = differences.std(axis=1)
+    models = model * (spreads / spreads[-1] if spreads[-1] else np.ones(len(means)))
+    return [_PARTS, means, sampling / np.sqrt(weights), models, means[:, None] + differences]
 
 
 def _average_of(item: _Item, rows: Integers) -> Reweighted:
@@ -203,26 +260,19 @@ def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, membe
     ax.plot(x, mean, color=BLUE, lw=1.4, zorder=5, label="mean")
 
 
-def _influence(ax: Axes, item: _Item) -> None:
-    """Draw each frame's contribution to the model error."""
-    run, observable, result = item
-    frames, values = run.committee_run(), observable.values
-    method = _get_method_of_frames(result)
-    if fluctuation := run.fluctuation(observable.name):
-        response = fluctuation.over(observable.divisor).response(run)
-        values = values_in_frames(response, frames, method)
-    elif observable.committee == "paired":
-        values = with_mean(values)
-    else:
-        values = values.mean(axis=1) if observable.committee else values
-        values = values.reshape(len(values), -1)
-    rms, _ = frame_influence(values, frames, method=method, order=result.order)
-    several = len(frames.weights.lengths) > 1
+def _influence(ax: Axes, item: _Item, rms: Array) -> None:
+    """Draw each frame's contribution (n,) to the model error."""
+    run, observable, _ = item
+    several = run.frame_weights is not None and len(run.frame_weights.lengths) > 1
     x = np.arange(len(rms)) if several else run.steps
-    ax.plot(x, rms, color=DARK, lw=0.6, rasterized=True, label="_every frame")
+    # many frames share a pixel, which shows their least and their largest
+    starts = np.arange(0, len(rms), -(-len(rms) // _N_PIXELS))
+    ends = np.column_stack([f.reduceat(rms, starts) for f in (np.minimum, np.maximum)]).ravel()
+    ax.plot(x[starts].repeat(2), ends, color=DARK, lw=0.6, rasterized=True, label="_every frame")
     ax.axhline(np.sqrt(np.mean(rms**2)), color=ORANGE, lw=1.2, ls="--", label="rms over frames")
     ax.set(xlabel="frame of all runs" if several else "step", ylim=(0, 1.05 * rms.max()))
     ax.set_ylabel(" / ".join(filter(None, ["share of ± model", _unit(observable)])))
+    ax.yaxis.set_offset_position("right")  # the title of the panel before may reach the left
     ax.locator_params(axis="x", nbins=4)  # steps have many digits
 
 
