@@ -59,7 +59,7 @@ def test_noise_is_no_model_error():
     hidden = [x for x in differences if x.model_error == 0]
     assert 45 <= len(hidden) < 60
     assert all(x.model_error_or_bound == x.model_error_bound > 0 for x in hidden)
-    assert "± < " in str(hidden[0])
+    assert "model error < " in str(hidden[0])
 
 
 def test_a_nonlinear_formula_has_true_errors():

@@ -60,7 +60,7 @@ def test_a_second_order_within_its_noise_is_not_called_zero():
     x, energies, _ = oscillator()
     result = reweight(x, energies, kT_eV=KT, method="cumulant")
     notes = [second_order([replace(result, second_to_first_order=ratio)]) for ratio in (0.0, 0.1)]
-    assert notes == ["2nd order not resolved", "2nd/1st order ≤ 0.10"]
+    assert notes == ["the second order is lost in noise", "the second order is up to 10 % of the first"]
     text = flat(explain(replace(result, second_to_first_order=0.0), "x"))
     assert "here it is not resolved." in text
 
@@ -73,7 +73,7 @@ def test_a_model_error_below_the_noise():
         if result.model_error == 0:
             break
     text = flat(explain(result, "x", unit="Å"))
-    assert "(sampling) ± < " in text and "below what this run resolves" in text
+    assert "model error < " in text and "below what this run resolves" in text
     bound = result.model_error_bound / result.statistical_error
     assert number(r"is at most ([\d.]+) times the", text) == pytest.approx(bound, rel=0.01)
 

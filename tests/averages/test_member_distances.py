@@ -22,7 +22,7 @@ def test_a_reason_names_the_far_members_with_the_farthest_first():
     (two,) = judge_distances(np.array([0.25, 0.1, 0.5]), "run {members}", limit=0.2)
     assert two.advice == "run members 2 and 0"
     (many,) = judge_distances(np.linspace(0.4, 0.5, 32), "run {members}")
-    assert many.advice == "run members 31, 30, 29, 28 and 28 more"
+    assert many.advice == "run members 31, 30, 29 and 29 more"
 
 
 def test_few_distances_are_listed_and_many_are_a_range():

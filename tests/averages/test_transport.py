@@ -252,7 +252,7 @@ def test_command(tmp_path, capsys):
     report.check()  # the same command may replace it
     heat, *each, shear = capsys.readouterr().out.splitlines()
     kappa = power * 0.01 / 2 / (1000 * BOLTZMANN_EV_K * 300**2) * 1602.18  # 1 eV/(ps Å K)
-    assert float(heat.split()[2]) == pytest.approx(kappa, rel=0.3) and "± < " in heat
+    assert float(heat.split()[2]) == pytest.approx(kappa, rel=0.3) and "model error < " in heat
     np.testing.assert_allclose([float(x.split()[4]) for x in each], kappa * along, rtol=0.4)
     eta = 1000 / (BOLTZMANN_EV_K * 300) * (100 / 1.602177e6) ** 2 * power * 0.01 / 2  # eV ps/Å³
     assert float(shear.split()[4]) == pytest.approx(eta * 160.218e-3 * 1e3, rel=0.3)

@@ -164,7 +164,9 @@ def member_log(folder, k, model="", columns=None):
     current, _ = relaxing(np.random.default_rng(10 + k), [5], [1], 3000)
     digest = model.encode().hex().ljust(64, "0")
     commands = f"pair_style quorum {model}\n{with_digests({digest: model})}\npair_coeff * * W"
-    return write_log(folder / f"log.{k}.{model}", commands, axes(current) | (columns or {}))
+    computes = COMPUTES.replace("stress/atom", "centroid/stress/atom")
+    columns = axes(current) | (columns or {})
+    return write_log(folder / f"log.{k}.{model}", commands, columns, computes)
 
 
 def test_the_origin_names_the_committee(tmp_path):
@@ -205,7 +207,7 @@ def test_the_verdict_of_a_member_reaches_the_report(tmp_path, capsys):
     report = json.loads((tmp_path / "k.json").read_text())[CONDUCTIVITY]
     printed = capsys.readouterr()
     assert report["verdict"] == "invalid" and report["reasons"][0] in printed.err
-    assert printed.out.count("W/(m K), invalid") == 4
+    assert printed.out.count(", invalid") == 4
 
 
 @pytest.mark.parametrize(

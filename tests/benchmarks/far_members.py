@@ -45,9 +45,10 @@ def measure_truth(runs, name):
     return max(rms(means.std(axis=0, ddof=1)) ** 2 - noise**2, 0.0) ** 0.5
 
 
-def list_trials(folder, symbol, counts):
+def list_trials(folder, symbol, counts, n_members=None):
     """Yield distance, state and name of the observable, its true model error, and the runs."""
-    for distance, state, heights_eV, means, members in simulate_committees(folder, symbol, counts):
+    committees = simulate_committees(folder, symbol, counts, n_members)
+    for distance, state, heights_eV, means, members in committees:
         # trained members agree on the mean energy; other zeros would make the enthalpy easy
         zeros_eV = means[0][1].mean(axis=0) @ heights_eV
         own = [

@@ -179,12 +179,12 @@ def read_run(stem):
     return replace(run, table=table), stored["ripples_eV"][rows]
 
 
-def draw_committee(number, distance, run, ripples_eV, rng):
+def draw_committee(number, distance, run, ripples_eV, rng, n_members=None):
     """Return heights (17, K) in eV that add up to 0; the farthest member has this distance ε.
 
-    Committees have two, three and four members in turn, and every second one has wide ripples.
+    They have `n_members`, or two, three and four in turn. Every second one has wide ripples.
     """
-    heights_eV = rng.normal(size=(len(CENTRES_A), 2 + number % 3))
+    heights_eV = rng.normal(size=(len(CENTRES_A), n_members or 2 + number % 3))
     if number % 2:
         heights_eV = np.exp(-((CENTRES_A[:, None] - CENTRES_A) ** 2) / 0.4) @ heights_eV
     heights_eV -= heights_eV.mean(axis=1, keepdims=True)
@@ -192,7 +192,7 @@ def draw_committee(number, distance, run, ripples_eV, rng):
     return heights_eV * distance / distances.max()
 
 
-def simulate_committees(folder, symbol, counts):
+def simulate_committees(folder, symbol, counts, n_members=None):
     """Yield the distance, the phase, the heights, the runs of the mean and those of the members.
 
     `counts` has the numbers of committees for each distance, in the order of the states.
@@ -216,7 +216,7 @@ def simulate_committees(folder, symbol, counts):
             for number in range(count):
                 rng = np.random.default_rng([material.seed, place, number, round(100 * distance)])
                 every_eV = np.concatenate([ripples_eV for _, ripples_eV in means])
-                heights_eV = draw_committee(number, distance, means[0][0], every_eV, rng)
+                heights_eV = draw_committee(number, distance, means[0][0], every_eV, rng, n_members)
                 name = f"{symbol}-{phase}-{distance}-{number}"
                 members = [
                     simulate(

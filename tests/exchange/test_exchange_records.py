@@ -160,7 +160,7 @@ def test_tables_without_a_committee(alone, capsys, tmp_path):
     for line in lines[2:4]:
         words = line.split()
         assert words[3] == "–" and words[-1] == "ok" and float(words[2]) > 0
-    assert "2nd/1st order" not in captured.out and "members:" not in captured.out
+    assert "second order" not in captured.out and "members:" not in captured.out
     assert "Model error: not known." in captured.out and "nan" not in captured.out
     report = json.loads(paths[0].read_text())
     assert report["inputs"]["n_members"] == 1

@@ -132,12 +132,27 @@ def test_the_pair_style(tmp_path, ranks):
         load_runs(tmp_path / "log.lammps", driven_by="mean")
 
 
+def test_a_member_of_one_file_drives(tmp_path, lj_file):
+    """A file with `energy_ensemble` gives the run of the file of that member alone."""
+    assert main(["import", str(lj_file), "--member", "3", "-o", str(tmp_path / "one.pt")]) == 0
+    runs = []
+    for style in (f"{lj_file} driven_by 3", "one.pt"):
+        dynamics = DYNAMICS if "driven_by" in style else DYNAMICS.replace(" c_members[*]", "")
+        script = f"{NIOBIUM}pair_style quorum {style}\n{dynamics}run 40".replace(" Nb", " Ar")
+        run_lammps(script, tmp_path, 1, "-log", "log.lammps")
+        runs += load_runs(tmp_path / "log.lammps", discard=0)
+    driven, alone = runs
+    np.testing.assert_allclose(driven.energies_eV[:, 3], alone.energies_eV[:, 0], rtol=1e-8)
+    np.testing.assert_allclose(driven.reference, alone.energies_eV[:, 0], rtol=1e-8)
+    assert np.ptp(driven.energies_eV, axis=1).min() > 0.01 and np.ptp(driven.reference) > 0.01
+
+
 @pytest.mark.parametrize(
     ("style", "more", "said"),
     [
         ("members.py driven_by 4", "", "from 0 to 3"),
         ("members.py driven_by first", "", "expected mean"),
-        ("nbmotaw driven_by 0", "", "for each member"),
+        ("nbmotaw driven_by 0", "", "quorum import"),
         ("members.py driven_by 0 deviation 1 out", "", "forces of all members"),
         ("members.py driven_by 0", "fix s all pair 1 quorum spread 0", "needs all members"),
     ],

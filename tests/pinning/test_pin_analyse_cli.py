@@ -159,7 +159,7 @@ def test_a_model_error_below_the_noise():
     one = MeltingPoint(
         1000.0, np.array([990.0, 1010.0]), 5.0, 0.0, 14.1421, 1e-4, 1e-6, "ok", [], 16.0
     )  # fmt: skip
-    assert both_errors(one) == "1000.0 ± 5.0 (sampling) ± < 111.4 (model) K"
+    assert both_errors(one) == "1000.0 ± 5.0 (sampling) K, model error < 111.4"
     assert both_errors(replace(one, model_error_K=12.0)).endswith("± 12.0 (model) K")
 
 

@@ -165,7 +165,7 @@ def test_energy_units():
 def test_rows_are_matched_by_step(files):
     out, committee = files
     out.write_text(out.read_text().replace("--> step", "--> ensemble_bias"))
-    with pytest.raises(QuorumError, match="no column 'step'.* add it to <properties>"):
+    with pytest.raises(QuorumError, match="has 40 rows, but .* has 100, and no steps pair them"):
         load_run(out, committee, temperature_K=300)
 
 

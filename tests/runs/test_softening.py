@@ -75,7 +75,7 @@ def pair(*parts):
 
 def find_named_members(result):
     advice = [x.advice for x in result.reason_details if x.kind == "far_members"]
-    return [[int(k) for k in re.findall(r"\d", text)] for text in advice]
+    return [sorted(map(int, re.findall(r"\d", text))) for text in advice]
 
 
 def average_volume(*arguments, **options):
