@@ -60,7 +60,10 @@ def test_a_second_order_within_its_noise_is_not_called_zero():
     x, energies, _ = oscillator()
     result = reweight(x, energies, kT_eV=KT, method="cumulant")
     notes = [second_order([replace(result, second_to_first_order=ratio)]) for ratio in (0.0, 0.1)]
-    assert notes == ["the second order is lost in noise", "the second order is up to 10 % of the first"]
+    assert notes == [
+        "the second order is lost in noise",
+        "the second order is up to 10 % of the first",
+    ]
     text = flat(explain(replace(result, second_to_first_order=0.0), "x"))
     assert "here it is not resolved." in text
 

@@ -52,7 +52,7 @@ def test_a_scalar(run):
     observable, result = run.observable("volume"), run.reweight("volume", method="cumulant")
     running, influence, samples = figure([run], [(observable, result)]).axes
     assert running.get_ylabel() == "$V$ / Å³" and "step" in running.get_xlabel()
-    assert title(running).count("±") == 2 and title(running).endswith(f" Å³, {result.verdict}")
+    assert " Å³, model error " in title(running) and title(running).endswith(result.verdict)
     mean = line(running, "mean")
     assert len(mean.get_xdata()) == 19 and mean.get_xdata()[-1] == run.steps[-1]
     # the middle of the run is the average of its first half
@@ -179,3 +179,18 @@ def test_labels():
 
     assert [of("angstrom3"), of(""), of("kelvin")] == ["x / Å³", "x", "x / K"]
     assert [of("atomic_unit"), of("atomic_unit", "paired")] == ["x / a.u.", "x / Ha"]
+
+
+@pytest.mark.parametrize("name", ["volume", HEAT_CAPACITY])
+def test_the_shares_of_frames_give_the_running_average_of_a_long_run(run, name, monkeypatch):
+    run = replace(run, pressure_bar=0.0, constant_volume=False)
+    results = [(run.observable(name), run.reweight(name, method="cumulant"))]
+    anew = figure([run], results).axes[0]
+    monkeypatch.setattr("quorum_md.figures.average._MOST_AVERAGED_ANEW", 0)
+    summed = figure([run], results).axes[0]
+    allowed = 0.3 * results[0][1].sampling_error
+    for first, second in zip(anew.lines[:2], summed.lines[:2], strict=True):  # two members
+        np.testing.assert_allclose(first.get_xydata()[9:], second.get_xydata()[9:], atol=allowed)
+    means = [line(ax, "mean").get_ydata()[9:] for ax in (anew, summed)]
+    np.testing.assert_allclose(*means, atol=allowed)
+    assert np.ptp(means[0]) > allowed

@@ -51,7 +51,7 @@ def files(tmp_path):
 
 def test_every_average_has_its_place(files):
     series = read_series(files[:2])
-    assert list(series) == ["volume / Å³", "heat_capacity / k_B"]
+    assert list(series) == ["volume / Å³", "rdf / Å³", "heat_capacity / k_B"]
     volume = series["volume / Å³"]
     rows = np.column_stack([volume.x, volume.mean, volume.sampling])
     np.testing.assert_allclose(rows, [[300, 10, 0.1], [600, 12, 0.1], [900, 15, 0.1]])
@@ -77,7 +77,7 @@ def test_programs_name_columns_otherwise(files):
 
 
 def test_per_atom_and_with_momenta(files):
-    series = read_series(files[:1], n_atoms=4, momenta=True)
+    series = read_series(files[:1], ["volume", "heat_capacity"], n_atoms=4, momenta=True)
     assert list(series) == ["volume / Å³ per atom", "heat_capacity with momenta / k_B per atom"]
     volume, heat = series.values()
     np.testing.assert_allclose([volume.mean, volume.sampling], [[2.5, 3.0], [0.025, 0.025]])
@@ -91,7 +91,7 @@ def test_per_atom_and_with_momenta(files):
 
 
 def test_numbers_with_names(tmp_path):
-    """A panel a shell, a row a pair, no line between them; a bound takes the place of an error."""
+    """A panel a shell; a pair is a line against T, or a row. A bound stands for an error."""
     paths = []
     for kelvin, bounded in ((600, False), (300, True)):
         path = tmp_path / f"{kelvin}.json"
@@ -101,6 +101,10 @@ def test_numbers_with_names(tmp_path):
     np.testing.assert_allclose(series["sro"].model, 0.01)
     first, second = figure(series).axes
     assert (first.get_title(), second.get_title()) == ("shell 1", "shell 2")
+    assert first.get_xlabel() == "$T$ / K"
+    drawn = [line.get_xydata().tolist() for line in first.lines]
+    assert [[300, -0.6], [600, -0.3]] in drawn and [[300, 0.2], [600, 0.1]] in drawn
+    first, _ = figure({"sro": replace(series["sro"], x=np.full(2, 300), labels=("a", "b"))}).axes
     assert [text.get_text() for text in first.get_yticklabels()] == ["Mo-Nb", "Nb-W"]
     drawn = [line for line in first.lines if line.get_marker() == "o"]
     np.testing.assert_allclose([line.get_xdata() for line in drawn], [[-0.6, 0.2], [-0.3, 0.1]])
@@ -232,8 +236,8 @@ def test_command(files, tmp_path, capsys):
         ([*files[:2], "--at", "1"], "got 1 numbers for 3 averages"),
         ([files[0], "--observable", "density"], "density: not in all files; there are volume"),
         ([files[0], str(more)], "volume: has another number of members"),
-        ([files[0], "--ylabel", "a", "b", "c"], "--ylabel: got 3 labels for 2 quantities"),
-        ([files[0], "--ylabel", "a", r"$\nonsense$"], "a label cannot be drawn"),
+        ([files[0], "--ylabel", "a", "b"], "--ylabel: got 2 labels for 3 quantities"),
+        ([files[0], "--ylabel", "a", "b", r"$\nonsense$"], "a label cannot be drawn"),
         ([files[0], "--legend", "middle"], "--legend: 'middle' is not a valid value for loc"),
         ([files[0], "--label", "a", "b"], "--label: got 2 for 1 files, one for each"),
         ([str(tmp_path / "v.png.dat"), files[0]], "expected a log"),

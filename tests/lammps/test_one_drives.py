@@ -152,7 +152,7 @@ def test_a_member_of_one_file_drives(tmp_path, lj_file):
     [
         ("members.py driven_by 4", "", "from 0 to 3"),
         ("members.py driven_by first", "", "expected mean"),
-        ("nbmotaw driven_by 0", "", "quorum import"),
+        ("nbmotaw3 driven_by 0", "", "quorum import"),
         ("members.py driven_by 0 deviation 1 out", "", "forces of all members"),
         ("members.py driven_by 0", "fix s all pair 1 quorum spread 0", "needs all members"),
     ],

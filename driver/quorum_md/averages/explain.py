@@ -11,7 +11,7 @@ import numpy as np
 
 from .distance import name_members
 from .ensemble import FrameWeights
-from .result import rounded
+from .result import join_errors, rounded
 from .reweighting import Reweighted
 from .verdict import EFFECTIVE_DOUBTFUL, SECOND_TO_FIRST_DOUBTFUL
 
@@ -54,7 +54,7 @@ def explain(
     curve = np.ndim(result.mean) > 0
     mean, first, second = rounded(0.0 if curve else result.mean, sampling, model, bound)
     head = f"{name}: {np.size(result.mean)} numbers," if curve else f"{name} = {mean}"
-    errors = f"± {first} (sampling) ± {second.replace('–', 'unknown')} (model) {unit}".rstrip()
+    errors = join_errors("", first, second.replace("–", "unknown"), unit).lstrip()
     weighted = n if weights is None else weights.values.sum() ** 2 / (weights.values**2).sum()
     texts = [
         f"{head} {errors}. Verdict {result.verdict}: {_MEANING[result.verdict]}"

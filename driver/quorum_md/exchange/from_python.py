@@ -106,6 +106,7 @@ def replica_exchange(
     tables = merge_tables(given, settings or {})
     tables["potential"] = {"model": SCRIPT, "elements": elements} | tables.get("potential", {})
     tables["exchange"] = ({} if surrogate else {"steps": 20}) | tables["exchange"]
+    tables["run"] = {"seed": 1} | tables.get("run", {})
     tables["output"] = {"trajectory": 1} | tables.get("output", {})
     with writing(root, CONTINUE):
         root.mkdir(parents=True, exist_ok=True)

@@ -25,6 +25,7 @@ from .run import ALLOWED_KT, REPLICA, Run, volumes_A3
 _SAME_VOLUME = 1e-3  # relative; LAMMPS prints few digits by default
 _LEAST_CORRELATION = 0.5  # of the energies of two potentials in the same frames
 _SINGLE_PRECISION = 3e-7
+_ROUNDING_EV = 1e-6
 
 
 class Rows(NamedTuple):
@@ -212,7 +213,8 @@ def _compare_members(
         return _with_members(run, energies_eV, driving_eV)
     candidates = ["mean", *range(energies_eV.shape[1])] if stated is None or is_other else [stated]
     rests_eV = [driving_eV - reference_energies(energies_eV, x) for x in candidates]
-    best = int(np.argmin([rest_eV.std() for rest_eV in rests_eV]))
+    misses_eV = np.array([rest_eV.std() for rest_eV in rests_eV])
+    best = int(np.argmax(misses_eV <= misses_eV.min() + _ROUNDING_EV))  # the mean wins a tie
     allowed_eV = ALLOWED_KT * run.kT_eV + _SINGLE_PRECISION * np.abs(driving_eV).max()
     is_trusted = has_bias and len(candidates) == 1  # the bias explains any rest
     if rests_eV[best].std() > allowed_eV and not is_trusted:
