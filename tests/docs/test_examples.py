@@ -1,5 +1,6 @@
 """An example has results that are ok, or says in its last section and in the index why not."""
 
+import json
 import re
 from pathlib import Path
 
@@ -36,3 +37,17 @@ def test_commands_may_replace_the_pictures_that_they_draw():
     assert any(path.exists() for path in drawn)
     for path in drawn:
         FigureFile(path).check()
+
+
+@pytest.mark.slow
+def test_the_notebook_runs_with_fewer_attempts(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    cells = json.loads((EXAMPLES / "27-notebook/order.ipynb").read_text(encoding="utf-8"))["cells"]
+    sources = ["".join(cell["source"]) for cell in cells if cell["cell_type"] == "code"]
+    names = {}
+    exec("\n".join(sources).replace("pressure_GPa=0", "pressure_GPa=0, attempts=30"), names)
+    order = names["order"].to_pandas().query("part == 'Mo-Ta, shell 1'")
+    assert len(order) == 6 and (order["mean"] < 0).all()
+    assert names["edges"].to_pandas()["mean"].between(3.2, 3.3).all()
+    outputs = [output for cell in cells for output in cell.get("outputs", ())]
+    assert any("image/png" in output.get("data", ()) for output in outputs)

@@ -24,20 +24,22 @@ from quorum_md.learning.surrogate.loop import SurrogateLoop
 from quorum_md.cli import main
 
 def label_only(loop):
+    while loop.rounds.n_fitted < 1:
+        loop._label()
+        loop._on_first(loop._fit_round)
     loop._label()
     loop._has_ended = True
 
 SurrogateLoop.step = label_only
-SurrogateLoop.begin = lambda _: None
 sys.modules["quorum_md.cli.phases"]._show = lambda _: 0
 sys.exit(main(["phases", "phases.toml"]))
 """
-LABELS = "phases/surrogate/round-01/labels.extxyz"
+LABELS = "phases/surrogate/round-02/labels.extxyz"
 pytestmark = pytest.mark.slow
 
 
 def label(folder, n_ranks):
-    """Run the command up to its fit, and return its output."""
+    """Run the command up to its second fit, and return its output."""
     (folder / "in.potential").write_text("pair_style eam\npair_coeff * * Pt_u3.eam\n")
     (folder / "phases.toml").write_text(INPUT)
     (folder / "label.py").write_text(f"import quorum_md.cli.phases\n{PROGRAM}")

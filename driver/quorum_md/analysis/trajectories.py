@@ -116,6 +116,10 @@ def _needed_fs(series: Series, kT_eV: float, timestep_fs: float | None) -> float
 
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
+_NOT_IN_TIME = (
+    "follows atoms in time, which no weights carry from one temperature to another; give runs of "
+    "one temperature without exchanges"
+)
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
 _WITH_MASSES = ("density", "vibrations")
 _ORDER = "short_range_order"
@@ -169,6 +173,8 @@ class TrajectoryObservables:
         has_order = any(name.partition(":")[0] in _CHEMICAL_ORDERS for name in names)
         for run, files in zip(runs, trajectories, strict=True):
             moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
+            if moving and run.exchange:
+                raise QuorumError(f"{moving[0]}: {_NOT_IN_TIME}")
             files = open_files(run, files if moving else [_count_own(run, x) for x in files])
             run = doubt_unsorted_frames(run, files)
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
@@ -277,11 +283,8 @@ class TrajectoryObservables:
         if key not in self._pooled:
             self._pooled[key] = pool_group(runs, group, *state)
         recipe = RECIPES.get(name.partition(":")[0])
-        if recipe in MOVING and (self._pooled[key].carried or runs[0].exchange):
-            raise QuorumError(
-                f"{name}: follows atoms in time, which no weights carry from one temperature to "
-                "another; give runs of one temperature without exchanges"
-            )
+        if recipe in MOVING and self._pooled[key].carried:
+            raise QuorumError(f"{name}: {_NOT_IN_TIME}")
         if recipe in MOVING and pressure_bar is not None:
             raise QuorumError(
                 f"{name}: follows atoms in time, which no weights carry from one pressure to "

@@ -41,11 +41,12 @@ def add_driver(add: Add) -> None:
 def add_run(parser: Parser, add: Add) -> None:
     """Add the options that name a run and its observables."""
     several: dict[str, Any] = {"nargs": "+", "action": "append", "metavar": "FILE"}
-    add("files", nargs="*", metavar="FILE", help="logs, i-PI properties, extended XYZ or a record")
+    runs = "logs, i-PI properties, extended XYZ, a record, GPUMD's run.in, or HDF5 of torch-sim"
+    add("files", nargs="*", metavar="FILE", help=runs)
     add("--input", metavar="XML", help="i-PI input, which names its output files")
     add_shared(add, "--temperature")
     names = (
-        "a column, heat_capacity, bulk_modulus, or from --trajectory rdf:Nb-Mo, c/a:hcp, "
+        "a column, FILE:COLUMN, heat_capacity, bulk_modulus, or from --trajectory rdf:Nb-Mo, c/a:hcp, "
         "my.py:function, …; repeatable [all columns that depend on positions and fluctuate]"
     )
     add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=names)
@@ -55,9 +56,9 @@ def add_run(parser: Parser, add: Add) -> None:
     add_shared(add, "--discard")
 
     add = parser.add_argument_group("details of the files").add_argument
-    extras = "separate files of member energies: i-PI extras, one per bead, or logs of a rerun"
+    extras = "members in other files: scored frames, a table, i-PI extras, or logs of a rerun"
     add("--committee", nargs="+", metavar="FILE", help=extras)
-    add("--committee-unit", default="hartree", metavar="U", help="unit of i-PI extras [hartree]")
+    add("--committee-unit", default="hartree", metavar="U", help="of extras or a table [hartree]")
     column = "member energies: c_ID, or c_ID1 c_ID2 … of a log; KEY or KEY,KEY of extended XYZ"
     members: dict[str, Any] = {"nargs": "+", "metavar": "NAME", "help": column}
     add("--member-column", **members)
@@ -67,7 +68,7 @@ def add_run(parser: Parser, add: Add) -> None:
     add("--bias-unit", metavar="ENERGY[,TIME]", help="units of COLVAR without its input: ev,ps")
     add_shared(add, "--timestep", "--elements", "--lammps-units", "--cell", "--harmless")
     add("--stride", type=int, metavar="N", help="steps between frames")
-    add("--runs", metavar="N[,N]", help="which `run` commands of a LAMMPS log to use, from 1")
+    add("--runs", metavar="N[,N]", help="which `run` commands of LAMMPS or GPUMD to use, from 1")
 
 
 def _add_per(add: Add) -> None:

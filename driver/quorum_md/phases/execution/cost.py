@@ -32,12 +32,11 @@ _OF_CANDIDATE = 2000
 _SHORT_PART = 0.75  # of these, if the first states are short
 _OVERHEAD_S = 4e-6  # per atom and step, of the pair potential and the analysis, at 2 GHz
 _SURROGATE_S = 5e-6  # per atom and step, at 2 GHz
-_FIT_S = 15.0  # for each element
+_FIT_S = 60.0  # for each element: two fits, and the short runs between them
 _BLOCKS = {False: 1.4, True: 12.0}  # usual number of shortest links of a phase, by `is_solution`
 _CANDIDATE_BLOCKS = {False: 1.0, True: 3.0}
-_LABEL_STEPS = {False: 650, True: 2000}  # of the small cells of a phase, by `is_solution`
+_LABELS = {False: 100, True: 150}  # of the small cells of a phase, by `is_solution`
 _LABEL_ATOMS = 33
-_LABELLED_PART = 0.07  # further evaluations of all members, for each such step
 _LONG_S = 600.0
 _WORTHWHILE = 2.0  # least gain for which the other route is named
 
@@ -116,8 +115,7 @@ def estimate_cost(system: System, potential: ForceField, facts: Facts) -> Cost:
         surrogate_s += n_blocks * estimate_link_s(phase, LEAST_STEPS, atom_times_s)
         if has_members and not is_candidate:
             surrogate_s += estimate_link_s(phase, 0, atom_times_s)
-        n_label_steps = _LABEL_STEPS[phase.is_solution] / (2 if is_candidate else 1)
-        surrogate_s += _LABEL_ATOMS * n_label_steps * (turn_s + _LABELLED_PART * whole_s)
+        surrogate_s += _LABEL_ATOMS * _LABELS[phase.is_solution] * whole_s
     has_obstacle = find_obstacle_to_surrogate(system.file.settings)
     return Cost(direct_s, np.inf if has_obstacle else surrogate_s)
 
