@@ -46,8 +46,9 @@ def add_run(parser: Parser, add: Add) -> None:
     add("--input", metavar="XML", help="i-PI input, which names its output files")
     add_shared(add, "--temperature")
     names = (
-        "a column, FILE:COLUMN, heat_capacity, bulk_modulus, or from --trajectory rdf:Nb-Mo, c/a:hcp, "
-        "my.py:function, …; repeatable [all columns that depend on positions and fluctuate]"
+        "a column, FILE:COLUMN, heat_capacity, bulk_modulus, or from --trajectory rdf:Nb-Mo, "
+        "c/a:hcp, my.py:function, …; repeatable [all columns that depend on positions and "
+        "fluctuate]"
     )
     add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=names)
     add("--trajectory", **several, help="files of positions; again for each --pool")

@@ -16,7 +16,7 @@ from ase.io.lammpsdata import write_lammps_data
 from ..analysis import load_runs
 from ..base.checks import expect
 from ..base.files import CONTINUE, STOPPED, writing
-from ..base.generated_run_file import merge_tables, write_run_file
+from ..base.generated_run_file import Tables, merge_tables, write_run_file
 from ..base.tables import PathLike
 from ..errors import QuorumError, UnfinishedError
 from ..lammps import plugin
@@ -97,7 +97,7 @@ def replica_exchange(
     if not is_file:
         files |= write_calculator((lambda: [*model]) if isinstance(model, list | tuple) else model)
         files[SCRIPT] += _OF_MEMBERS
-    given = {
+    given: Tables = {
         "state": {"temperatures_K": [*map(float, temperatures_K)], "pressure_GPa": pressure_GPa},
         "potential": {"model": model if is_file else None, "surrogate": surrogate or None},
         "lammps": {"structure": "in.structure", "script": "in.remd"},

@@ -185,10 +185,11 @@ def _find_shares(item: _Item) -> _Shares:
     sums = [np.add.reduceat(x, starts) for x in (weights, weights * (driven - weights @ driven))]
     of_frames, of_members = np.zeros(0), np.zeros((len(starts), 1, 1))
     if result.n_members > 1:
-        options = {"method": method, "order": result.order, "starts": starts}
-        of_frames, of_members = frame_influence(values, frames, **options)  # type: ignore[arg-type]
+        of_frames, of_members = frame_influence(
+            values, frames, method=method, order=result.order, starts=starts.tolist()
+        )
     sums.append(of_members[..., 0])
-    return _Shares(of_frames, *(sum(np.split(x, len(lengths))) for x in sums))  # type: ignore[arg-type]
+    return _Shares(of_frames, *(np.sum(np.split(x, len(lengths)), axis=0) for x in sums))
 
 
 def _running(ax: Axes, item: _Item, shares: _Shares) -> None:

@@ -192,8 +192,8 @@ def _draw_named_lines(ax: Axes, data: Averages, panel: int, against: str) -> Non
     for k, name in enumerate(names):
         color = f"C{k}" if _has_own_colors() else palette[k]
         options: dict[str, Any] = {"color": color, "band": color, "label": plain(name)}
-        own = (x[k] for x in numbers)
-        draw_errors(ax, data.x, *own, verdicts=data.verdicts, at_most=at_most[k], **options)
+        options |= {"verdicts": data.verdicts, "at_most": at_most[k]}
+        draw_errors(ax, data.x, *(x[k] for x in numbers), **options)
     if data.mean.min() < 0 < data.mean.max():
         ax.axhline(0, color=DARK, lw=0.6, ls=":", zorder=0)
     ax.set(xlabel=_AXIS_LABELS.get(against, against), title=data.titles[panel])

@@ -78,7 +78,7 @@ class VerifiedDiagram:
     def measure(self, n: int, labels: BaseLabels, plan: BatchPlan) -> None:
         """Give each cell n single points."""
         samples = [(sample, place.phase) for place, sample in self.study.samples.items()]
-        fill(samples, self._cells.for_dft, labels, n, plan)
+        fill(samples, self._cells.for_teacher, labels, n, plan)
         self.n_points = n
         vars(self).pop("verification", None)
         vars(self).pop("compared", None)

@@ -62,7 +62,7 @@ class Teacher:
         context = self.contexts[name_phase(cell)]
         types = context.types_of([*cell.symbols])
         frame = Frame(make_upright_A(cell), cell.get_scaled_positions(), types)
-        volumes_A3 = []
+        volumes_A3: list[float] = []
         with Box(context, name_phase(cell), self.log, frame) as box:
             box.set_up()
             for pressure_GPa in reversed(context.system.pressures_GPa):

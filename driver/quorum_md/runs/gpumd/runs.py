@@ -142,7 +142,8 @@ def _make_run(
     last = group[-1]
     shape = rows[last.number][1].shape[1:]
     group = [*takewhile(lambda x: rows[x.number][1].shape[1:] == shape, group[::-1])][::-1]
-    steps, values = (np.concatenate([rows[x.number][k] for x in group]) for k in (0, 1))
+    steps = np.concatenate([rows[x.number][0] for x in group])
+    values = np.concatenate([rows[x.number][1] for x in group])
     cells_A = outputs.split_cells(values[:, 0], path)
     columns = [*outputs.list_columns(values[:, 0], path), *outputs.list_edges(cells_A)]
     tables.check_finite(path, steps, values[:, :, 2], "an energy")

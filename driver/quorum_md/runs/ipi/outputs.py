@@ -156,7 +156,7 @@ def _read_plain_members(path: PathLike, unit_eV: float) -> tuple[Integers | None
             "column for each member; give the file of the member energies"
         )
     step = table.get("step")
-    steps = step and tables.whole_numbers(path, "step", step.values)
+    steps = tables.whole_numbers(path, "step", step.values) if step else None
     return steps, unit_eV * np.column_stack(members)[:, None]
 
 
