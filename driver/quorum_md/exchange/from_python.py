@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import math
 import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from ..base.generated_run_file import Tables, merge_tables, write_run_file
 from ..base.tables import PathLike
 from ..errors import QuorumError, UnfinishedError
 from ..lammps import plugin
-from ..lammps.process import first_error, run_quorum
+from ..lammps.process import QUORUM, first_error, start, watch
 from ..models.dft.handover import SCRIPT, write_calculator
 from ..runs.conditions import is_made_of_cubes
 from ..runs.run import Run
@@ -32,6 +33,7 @@ read_data {_DATA}
 velocity all create ${{temperature}} ${{seed}} mom yes
 """
 _OF_MEMBERS = b"\n\nmembers = given if isinstance(given, list) else [given]\n"
+_ATTEMPTS = re.compile(rb"(\d+) of \d+(?: attempts|: checkpoint)")  # in the output of a run
 _LONGEST_STEP_FS = 2.0
 _STEP_OF_HYDROGEN_FS = 0.5
 _FEWEST_TRIALS = 10  # of swaps in ten steps
@@ -165,9 +167,16 @@ def _run_file(path: Path, ranks: int) -> list[Run]:
     plugin.build()
     has_begun = any(file.folder.glob("checkpoints/*")) or (file.folder / "surrogate").is_dir()
     words = ["remd", path.name, *(["--resume"] if has_begun else [])]
-    code = run_quorum(words, path.parent, ranks, "replica exchange")
+    output = path.with_name("output.txt")
+
+    def count_attempts() -> int:
+        return max(map(int, _ATTEMPTS.findall(output.read_bytes())), default=0)
+
+    process = start([*QUORUM, *words], path.parent, output.name, ranks)
+    n_attempts = file.settings.exchange.attempts
+    code = watch(process, n_attempts, "replica exchange", "attempts", count_attempts)
     if code == STOPPED:
         raise UnfinishedError(f"{path}: was stopped before its end; call again to resume")
     if code:
-        raise QuorumError(first_error(path.with_name("output.txt")))
+        raise QuorumError(first_error(output))
     return load_runs(file.folder / "records.h5", each="temperature")

@@ -64,7 +64,8 @@ def pair_counted(first: Rows, second: Rows, ratio: int | None = None) -> list[In
         return [np.linspace(0, size - 1, min(sizes)).round().astype(np.int64) for size in sizes]
     raise QuorumError(
         f"{second.path}: has {sizes[1]} rows, but {first.path} has {sizes[0]}, and no steps pair "
-        "them; add a column `step` to each, or cut them to the same steps"
+        "them; add a column `step` to each, or cut them to the same steps. A last row without a "
+        "line break is taken for unfinished"
     )
 
 

@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -134,7 +135,7 @@ class Run(Restorable):
     def __repr__(self) -> str:
         n_frames, n_members = self.energies_eV.shape
         sizes = f"{n_frames} frames" + (f" of {n_members} members" if n_members > 1 else "")
-        return f"<Run {self.table.path}: {sizes} at {self.temperature_K:g} K>"
+        return f"<Run {os.path.basename(self.table.path)}: {sizes} at {self.temperature_K:g} K>"
 
     @property
     def rows(self) -> NDArray[np.intp]:
