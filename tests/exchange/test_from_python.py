@@ -43,6 +43,8 @@ def test_a_run_is_extended_and_has_the_energies_of_its_frames(tmp_path, alloy_fi
         assert section.result("again").mean == pytest.approx(section.result("pe").mean, abs=1e-3)
     with pytest.raises(QuorumError, match="other atoms or other dynamics"):
         replica_exchange(make_alloy(), attempts=60, swaps=False, **arguments)
+    with pytest.raises(QuorumError, match="give these states, or another folder"):
+        replica_exchange(make_alloy(), attempts=60, **arguments | {"temperatures_K": [900, 990]})
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from ase.io import write
 
 import lammps_like as like
 from quorum_md import QuorumError, average, load_runs
+from quorum_md.cli import main
 from quorum_md.runs.join import Rows, convert_times, pair_counted
 from quorum_md.units import HARTREE_EV, thermal_energy_eV
 
@@ -82,6 +83,7 @@ def test_members_of_other_frames_or_in_another_unit_are_refused(log):
     [
         ("x.dat", "# step x", STEPS, "x.dat:x"),
         ("x.dat", "# time{picosecond} x", 0.002 * STEPS, "x.dat:x"),
+        ("x.dat", "# Fix print output for fix x", STEPS, "x.dat:column2"),
         ("COLVAR", "#! FIELDS time x", 0.002 * STEPS, "COLVAR:x"),
         ("COLVAR", "#! FIELDS time x", 0.002 * STEPS, "x"),
     ],
@@ -93,6 +95,19 @@ def test_a_column_of_another_file_is_averaged_at_its_own_stride(log, name, head,
     assert result.n_frames == len(SQUARES[::3])
     assert result.mean == pytest.approx(SQUARES[::3].mean())
     assert np.abs(result.members - EXACT).max() < 3.5 * result.sampling_error
+
+
+def test_the_output_has_the_steps_of_a_file_that_ends_early(log, capsys):
+    write_table("x.dat", "# step x", STEPS[:600:2], SQUARES[:600:2])
+    assert main(["reweight", str(log), "--observable", "x.dat:x", "--discard", "0"]) == 0
+    text = " ".join(capsys.readouterr().out.split())
+    assert "300 frames, steps 0 to 5980 every 20" in text and "x.dat has only the steps" in text
+
+
+def test_keywords_of_loading_serve_an_average(log):
+    assert_exact_members(average(log, "v_squares", committee=write_frames(np.arange(N_ROWS))))
+    with pytest.raises(QuorumError, match="temperature: is no argument; .*temperature_K"):
+        average(log, "pe", temperature=300)
 
 
 def test_two_plain_tables_are_a_run(log):

@@ -100,7 +100,7 @@ def as_file(source: Any) -> Any:
         return source
     calculators = [atoms.calc for atoms in source if atoms.calc is not None]
     is_shared = len({*map(id, calculators)}) < len(calculators)  # its results are of one frame
-    path = Path(tempfile.mkdtemp(dir=_make_folder()), "atoms.extxyz")
+    path = Path(tempfile.mkdtemp(dir=_make_folder()), "list-of-Atoms.extxyz")
     try:
         write(path, [_with_results(x, is_shared) for x in source], format="extxyz")
     except (AttributeError, TypeError, ValueError, KeyError) as error:

@@ -70,6 +70,14 @@ class Sections(list["Section"]):
         counts = ", ".join(f"{verdicts.count(x)} {x}" for x in dict.fromkeys(verdicts))
         return f"<{list_few([*names])} at {list_few([x.name for x in self])}: {counts}>"
 
+    def __str__(self) -> str:
+        lines = []
+        for section in self:
+            for observable, result in section.results:
+                lines.append(f"{observable.name} at {section.name}: {result}")
+                lines += [f"  {reason}" for reason in result.reasons]
+        return "\n".join(lines)
+
     def _repr_html_(self) -> str:
         """Return a table with a column for each section, and the reasons."""
         cells: dict[str, list[str]] = {}

@@ -1,5 +1,6 @@
 """Averages of runs by the names of observables: at each state, or for each potential."""
 
+import inspect
 import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -193,6 +194,7 @@ def averages_of(
     reading: Mapping[str, Any] | None = None,
     per_atom: bool = False,
     per_molecule: str | int | None = None,
+    **loading: Any,
 ) -> Sections:
     """Average observables over runs, as `quorum reweight` does.
 
@@ -219,6 +221,7 @@ def averages_of(
         per_atom: divide energies, volumes and heat capacities by the number of atoms.
         per_molecule: divide them by the number of molecules. Give that number, or their formula if
             all atoms are in such molecules: "H2O".
+        loading: keywords of `load_runs` for a file or for `Atoms`: `committee`, `discard`, ….
 
     Returns:
         A section for each temperature, pressure or potential.
@@ -239,7 +242,8 @@ def averages_of(
     files, per = files_by_run(trajectories), Per.of(per_atom, per_molecule)
     split = "pressure" if pressures_GPa else each
     options = {"each": split, "every_state": bool(kelvins), "all_replicas": not files}
-    runs = as_runs(runs, temperature_K=temperature_K, **options)
+    _check_loading(runs, loading)
+    runs = as_runs(runs, temperature_K=temperature_K, **options | loading)
     if split == "pressure":
         for run in runs:
             check_pressure(run)
@@ -315,6 +319,16 @@ def _check_one_temperature(runs: Sequence[Run]) -> None:
             f"{runs[0].table.path}: its runs are at {kelvins[0]:g} to {kelvins[-1]:g} K, expected "
             "one temperature for all pressures; give --at-temperature with --at-pressure"
         )
+
+
+def _check_loading(runs: Any, loading: Mapping[str, Any]) -> None:
+    """Raise `QuorumError` unless `load_runs` can read these runs with some keywords."""
+    known = [*inspect.signature(averages_of).parameters, *inspect.signature(load_runs).parameters]
+    for keyword in loading:
+        if keyword not in known:
+            raise QuorumError(f"{keyword}: is no argument; {nearest(keyword, known)}")
+        if not (isinstance(runs, str | os.PathLike) or is_frames(runs)):
+            raise QuorumError(f"{keyword}: these runs are read already; give it to load_runs")
 
 
 def as_runs(runs: Any, **options: Any) -> Sequence[Run]:
@@ -416,6 +430,8 @@ def _section(
             result = replace(result, notes=[*result.notes, note])
         results.append((shown, result))
     parts = [part for part, _ in chosen]
+    for note in dict.fromkeys(x for run in joined.values() for x in run.notes):
+        frames = frames if note in frames.notes else frames.with_note(note)
     for member, own in of_members.items():
         files = ", ".join(own.frames.table.files)
         frames = frames.with_note(f"member {member} takes its averages from its own run, {files}")

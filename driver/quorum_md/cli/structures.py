@@ -66,6 +66,7 @@ def run_score(args: argparse.Namespace) -> None:
     )
     print(f"{out}: {n_frames} frames, {n_members} members")
     command = f"quorum reweight {shlex.quote(str(out))} --temperature KELVIN"
+    print(f"a run at constant pressure needs its log: quorum reweight LOG --committee {out}")
     if driving == "known":
         print(f"next: {command}")
         return

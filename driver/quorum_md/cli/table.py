@@ -239,7 +239,7 @@ def _describe_method(sections: Sequence[Section]) -> list[str]:
     extents = [
         f"{results[0][1].n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
         f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K"
-        for frames, _, results, *_ in sections
+        for _, (frames, *_), results, *_ in sections
     ]
     return [f"{method}; {_give_ranges(extents)}", *describe_members(*sections)]
 

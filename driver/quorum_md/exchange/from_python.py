@@ -6,6 +6,7 @@ import io
 import math
 import os
 import re
+import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from ..base.checks import expect
 from ..base.files import CONTINUE, STOPPED, writing
 from ..base.generated_run_file import Tables, merge_tables, write_run_file
 from ..base.tables import PathLike
+from ..base.text import read_text
 from ..errors import QuorumError, UnfinishedError
 from ..lammps import plugin
 from ..lammps.process import QUORUM, first_error, start, watch
@@ -63,7 +65,7 @@ def replica_exchange(
             other argument but `ranks`.
         model: a model file or the name of a shipped model; an ASE calculator, a list of them, or a
             function that makes either.
-        temperatures_K: that of each state, in rising order.
+        temperatures_K: that of each state.
         pressure_GPa: that of all states; None keeps the volume.
         swaps: let unlike atoms swap their places by Monte Carlo.
         attempts: exchanges to try. Each follows 20 steps, or one stretch of the surrogate.
@@ -74,7 +76,7 @@ def replica_exchange(
         settings: further keys of run.toml by table, as in ``{"run": {"seed": 2}}``.
 
     Returns:
-        A run for each state, with its trajectory, for `averages_of`.
+        A run for each state, for `averages_of`. It has its trajectory, but not its equilibration.
 
     Raises:
         UnfinishedError: the time limit was reached first.
@@ -88,6 +90,7 @@ def replica_exchange(
         return _run_file(Path(atoms), ranks)
     expect(model is not None, "model", None, "a model file, a shipped model or a calculator")
     expect(atoms.pbc.all() and atoms.cell.rank == 3, "atoms", "an open box", "a periodic one")
+    expect(len(temperatures_K) > 0, "temperatures_K", [], "the temperature of each state in K")
     elements = [*dict.fromkeys(atoms.symbols)]
     is_file = isinstance(model, str | os.PathLike)
     n_trials = max(len(atoms) // 2 if is_file else 0, _FEWEST_TRIALS)
@@ -95,12 +98,15 @@ def replica_exchange(
     files = {_DATA: _format_data(atoms, elements), "in.structure": _STRUCTURE.encode()}
     files["in.remd"] = script.encode()
     root = Path(folder)
-    _check_folder(root, files)
+    dynamics = {**files}
     if not is_file:
         files |= write_calculator((lambda: [*model]) if isinstance(model, list | tuple) else model)
         files[SCRIPT] += _OF_MEMBERS
     given: Tables = {
-        "state": {"temperatures_K": [*map(float, temperatures_K)], "pressure_GPa": pressure_GPa},
+        "state": {
+            "temperatures_K": sorted(map(float, temperatures_K)),
+            "pressure_GPa": pressure_GPa,
+        },
         "potential": {"model": model if is_file else None, "surrogate": surrogate or None},
         "lammps": {"structure": "in.structure", "script": "in.remd"},
         "exchange": {"attempts": attempts},
@@ -110,6 +116,7 @@ def replica_exchange(
     tables["exchange"] = ({} if surrogate else {"steps": 20}) | tables["exchange"]
     tables["run"] = {"seed": 1} | tables.get("run", {})
     tables["output"] = {"trajectory": 1} | tables.get("output", {})
+    _check_folder(root, dynamics, tables["state"])
     with writing(root, CONTINUE):
         root.mkdir(parents=True, exist_ok=True)
     write_run_file(root / "run.toml", "replica_exchange", tables, files)
@@ -149,10 +156,12 @@ def _write_dynamics(
     return "\n".join([*lines, ""])
 
 
-def _check_folder(root: Path, files: Mapping[str, bytes]) -> None:
-    """Raise `QuorumError` if a run has begun in a folder with other files than these."""
+def _check_folder(root: Path, files: Mapping[str, bytes], states: Mapping[str, Any]) -> None:
+    """Raise `QuorumError` if a run has begun in a folder with other files or states than these."""
     if not ((root / "run.toml").is_file() and any(root.glob("*/checkpoints/*"))):
         return
+    if (earlier := tomllib.loads(read_text(root / "run.toml", "TOML")).get("state")) != states:
+        raise QuorumError(f"{root}: has a run with {earlier}; give these states, or another folder")
     for name, content in files.items():
         if (root / name).is_file() and (root / name).read_bytes() != content:
             raise QuorumError(

@@ -189,7 +189,13 @@ def _draw_named_lines(ax: Axes, data: Averages, panel: int, against: str) -> Non
     arrays = data.mean, data.sampling, data.model, data.at_most
     *numbers, at_most = (x.reshape(len(data.x), -1, len(names))[:, panel].T for x in arrays)
     palette = [colormaps["tab20"](2 * k % 20 + 2 * k // 20) for k in range(len(names))]
-    for k, name in enumerate(names):
+    # curves that coincide, as the three pairs of a binary do, share one label
+    firsts = [
+        next(k for k, y in enumerate(numbers[0]) if np.allclose(x, y, equal_nan=True))
+        for x in numbers[0]
+    ]
+    for k in dict.fromkeys(firsts):
+        name = " = ".join(x for x, first in zip(names, firsts, strict=True) if first == k)
         color = f"C{k}" if _has_own_colors() else palette[k]
         options: dict[str, Any] = {"color": color, "band": color, "label": plain(name)}
         options |= {"verdicts": data.verdicts, "at_most": at_most[k]}

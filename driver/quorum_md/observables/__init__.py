@@ -43,6 +43,7 @@ __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many",
 Function = Callable[..., Any]
 ObservableRequest = str | Function | tuple[str | Function, dict[str, Any]] | dipoles.Source
 Resolved = tuple[str, Function, dict[str, Any]]  # name, recipe and options
+_NO_CALCULATOR = " Its atoms have no energies or forces, as these differ by member; average pe"
 
 
 def _spectrum(
@@ -439,8 +440,9 @@ def _user(function: Function) -> Function:
                     atoms = frames.atoms(row)
                     values.append(np.asarray(function(atoms, **options), dtype=float))
                 except Exception as error:
+                    hint = _NO_CALCULATOR if "has no calculator" in str(error) else ""
                     raise QuorumError(
-                        f"{name}: failed at step {step} with {type(error).__name__}: {error}"
+                        f"{name}: failed at step {step} with {type(error).__name__}: {error}{hint}"
                     ) from error
             shapes.update(value.shape for value in values)
             if len(shapes) > 1:
@@ -465,6 +467,7 @@ def load_function(place: str) -> Function:
     except Exception as error:
         raise QuorumError(
             f"{source or place}: cannot be imported ({type(error).__name__}: {error})"
+            + ("" if source.endswith(".py") else ", and is no file; check its name")
         ) from error
     function = module.get(name)
     if not callable(function):

@@ -64,7 +64,7 @@ class ColumnRoles(Restorable):
     forces: tuple[str, ...]  # functions of the forces
     with_members: tuple[str, ...] = ()  # energies that contain the members' energy, but no bias
     energies: tuple[str, ...] = ()  # columns that are energies even if in atomic units or kelvin
-    where_pressure: str = "give --input (of i-PI), or average energy and volume"
+    where_pressure: str = "give --input (of i-PI), or the log with scored frames after --committee"
     pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
     accumulated: tuple[str, ...] = ()  # running averages and other functions of earlier frames
     displacements: tuple[str, ...] = ()  # mean square displacements in Å²

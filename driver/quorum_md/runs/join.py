@@ -24,7 +24,9 @@ from .run import ALLOWED_KT, REPLICA, Run, volumes_A3
 
 _SAME_VOLUME = 1e-3  # relative; LAMMPS prints few digits by default
 _LEAST_CORRELATION = 0.5  # of the energies of two potentials in the same frames
+_LEAST_COVERED = 0.8  # part of a run that another file may span without a note
 _SINGLE_PRECISION = 3e-7
+_OF_MEAN = "--each potential gives the averages of each member"
 _ROUNDING_EV = 1e-6
 
 
@@ -64,8 +66,8 @@ def pair_counted(first: Rows, second: Rows, ratio: int | None = None) -> list[In
         return [np.linspace(0, size - 1, min(sizes)).round().astype(np.int64) for size in sizes]
     raise QuorumError(
         f"{second.path}: has {sizes[1]} rows, but {first.path} has {sizes[0]}, and no steps pair "
-        "them; add a column `step` to each, or cut them to the same steps. A last row without a "
-        "line break is taken for unfinished"
+        "them; name the columns in a first line such as `# step x`, or cut the files to the same "
+        "steps. A last row without a line break is taken for unfinished"
     )
 
 
@@ -94,7 +96,11 @@ def pair_rows(run: Run, other: Rows) -> list[Integers]:
 def add_column(run: Run, rows: Rows, column: Column) -> Run:
     """Return the frames of a run that another file has, with a column of that file."""
     own, theirs = pair_rows(run, rows)
-    return run.part(own).with_column(replace(column, values=column.values[theirs]))
+    joined = run.part(own).with_column(replace(column, values=column.values[theirs]))
+    if np.ptp(joined.steps) < _LEAST_COVERED * np.ptp(run.steps):
+        first, last = joined.steps[[0, -1]]
+        return joined.with_note(f"{rows.path} has only the steps {first} to {last} of the run")
+    return joined
 
 
 class Members(NamedTuple):
@@ -166,7 +172,10 @@ def _add_frames(run: Run, scored: Run) -> Run:
         )
     if all(x.table.has(x.roles.volume) for x in (run, scored)):
         if not np.allclose(volumes_A3(run), volumes_A3(scored), rtol=_SAME_VOLUME):
-            raise QuorumError(f"{path}: has other volumes than {run.table.path}; give its frames")
+            raise QuorumError(
+                f"{path}: has other volumes than {run.table.path}, and so is of another run; score "
+                "the frames of this one"
+            )
     columns = [x for x in scored.table.columns if x.committee]
     if not run.table.has(run.roles.volume) and scored.table.has(scored.roles.volume):
         columns.append(Column(run.roles.volume, "angstrom3", volumes_A3(scored)))
@@ -227,6 +236,8 @@ def _compare_members(
             f"{rests_eV[best].std():.3g} eV against these energies; give the whole potentials in "
             f"this run's frames, in the right --committee-unit, {advice}"
         )
+    if isinstance(candidates[best], int):
+        run = run.with_note(f"member {candidates[best]} drove the run; {_OF_MEAN}")
     reference = driving_eV if isinstance(candidates[best], np.ndarray) else candidates[best]
     run = replace(run, checked=not is_trusted)
     return _with_members(run, energies_eV + rests_eV[best][:, None], reference)

@@ -74,6 +74,8 @@ def join_column(
     else:
         table = outputs.read_properties(path, may_be_plain=True)
         rows = _find_steps(table, timestep_fs or run.timestep_fs)
+        if rows.steps is None and _has_steps_first(table, run):
+            rows = rows._replace(steps=table.columns[0].values.astype(np.int64))
     found: Column = table.column(column)
     ending = f"_{found.name.rpartition('_')[2]}" if found.committee and found.name != column else ""
     run = add_column(run, rows, replace(found, name=name + ending))
@@ -107,6 +109,15 @@ def _find_steps(table: Table, timestep_fs: float | None) -> Rows:
             "time{femtosecond}"
         )
     return Rows(table.path, n_rows, convert_times(table.path, unit_fs * time.values, timestep_fs))
+
+
+def _has_steps_first(table: Table, run: Run) -> bool:
+    """Return whether a first column without a name has rising steps of a run, as in `fix print`."""
+    first = table.columns[0]
+    if first.name != "column1" or len(table.columns) < 2 or not (np.diff(first.values) > 0).all():
+        return False
+    own = first.values[(first.values >= run.steps[0]) & (first.values <= run.steps[-1])]
+    return len(own) > 1 and bool(np.isin(own, run.steps).all())
 
 
 def _add_role_of_fix(run: Run, identity: str, name: str) -> Run:

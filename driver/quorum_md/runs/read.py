@@ -108,6 +108,8 @@ def read_runs(request: Request) -> list[Run]:
         raise QuorumError(f"{name}: {_NO_RUN[kind]}")
     if files and os.path.isfile(files[0]) and not os.path.getsize(files[0]):
         raise QuorumError(f"{name}: is empty; run longer, or give another file")
+    if request.committee and read_head(request.committee[0], "members").startswith(b"ITEM:"):
+        raise QuorumError(f"{request.committee[0]}: has no members; add them with `quorum score`")
     if request.committee and _needs_join(kind, request.committee[0]):
         return _join_members(request)
     common: dict[str, Any] = {
