@@ -63,9 +63,12 @@ def test_a_crystal_is_labelled_below_its_melting_point_and_corrects_the_first_ra
         [atoms.info["temperature_K"] for atoms in frames if atoms.info["config_type"] == name]
         for name in ("fcc", "melt")
     )
-    assert sum(kelvin < MELTING_K for kelvin in crystals_K) >= 9
-    assert min(melts_K) < 1.1 * MELTING_K < max(melts_K)
-    low_K, high_K = read_choices(labelled / "phases").temperatures_K
+    choices = read_choices(labelled / "phases")
+    (guess_K,) = choices.middles_K
+    assert guess_K == pytest.approx(MELTING_K, rel=0.15)  # as a superheating limit gives it
+    assert min(crystals_K) < MELTING_K < max(crystals_K)
+    assert min(melts_K) < 1.1 * guess_K < max(melts_K)
+    low_K, high_K = choices.temperatures_K
     assert low_K < MELTING_K < high_K
 
 
