@@ -175,7 +175,7 @@ def test_reduced_energies():
         (lambda: Exchange(2, 1).attempt([[1.0, 2.0], [np.nan, 1.0]]), r"replicas \[1\]"),
         (lambda: reduced_energies([1, 2], [1, 1], [None, 0.0], [1, 1]), "pressure_GPa"),
         (lambda: reduced_energies([1, 2], [1, 1], [0.0, 0.0]), "volumes_A3"),
-        (lambda: Exchange(1, seed=1), "at least 2"),
+        (lambda: Exchange(0, seed=1), "at least 1"),
         (lambda: Exchange(2, seed=1, scheme="neighbours"), "neighbors"),
         (lambda: Exchange(2, seed=1).attempt(np.zeros((3, 3))), "shape"),
         (lambda: Exchange(3, seed=1).restore(Exchange(2, seed=1).state()), "permutation"),

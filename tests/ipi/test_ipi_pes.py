@@ -251,7 +251,7 @@ def test_parameters_that_are_none(parameters, words):
 def test_parameters_as_i_pi_reads_them(tmp_path, crystal):
     write(tmp_path / "start.xyz", crystal)
     given = {"model": 7, "template": str(tmp_path / "start.xyz"), "member_forces": True}
-    with patch("quorum_md.ipi.model._load", return_value=Anything()):
+    with patch("quorum_md.ipi.model.load_once", return_value=Anything()):
         model = from_words("[parameters]", IpiModel, given)
     assert (model.model, model.member_forces) == ("7", True)
 
@@ -285,7 +285,7 @@ def anything(tmp_path, crystal):
     write(tmp_path / "start.xyz", crystal)
 
     def made(**values):
-        with patch("quorum_md.ipi.model._load", return_value=Anything(**values)):
+        with patch("quorum_md.ipi.model.load_once", return_value=Anything(**values)):
             return IpiModel("m.pt", str(tmp_path / "start.xyz"))
 
     return made
@@ -330,7 +330,7 @@ def with_template(tmp_path, template, **kwargs):
     write(tmp_path / "template.xyz", template, **kwargs)
     potential = Anything()
     potential.species = ()
-    with patch("quorum_md.ipi.model._load", return_value=potential):
+    with patch("quorum_md.ipi.model.load_once", return_value=potential):
         return IpiModel("m.pt", str(tmp_path / "template.xyz"))
 
 

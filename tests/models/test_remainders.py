@@ -44,7 +44,7 @@ def gaps_eV(potential, atoms):
 @pytest.mark.parametrize("atoms", [alloy(), alloy(6, SPECIES[1:])], ids=["31", "863 of 2 elements"])
 def test_a_remainder_is_the_derivative_along_its_weights(path, atoms):
     potential = load_potential(path)
-    parameters = potential._parameters
+    parameters = potential.parameters
 
     def energy_eV(changes):
         kernel = DensityKernel(with_changed_weights(parameters, changes))

@@ -204,7 +204,6 @@ def test_units():
             r"\[RESTRAINT\] ARG=cv needs the PLUMED kernel \(the values of all",
         ),
         ("l: LOCAL_AVERAGE SPECIES=cv R_0=1", "LOCAL_AVERAGE of FCCUBIC needs the PLUMED kernel"),
-        ("UPPER_WALLS ARG=cv.mean AT=1 KAPPA=1 STRIDE=0", "expected a number above 0"),
         (
             "q: Q6 SPECIES=1-8 SWITCH={CUBIC D_0=0 D_MX=1 D_MAX=2}",
             r"\[Q6 SWITCH\] D_MX: got 'D_MX=1'",
@@ -223,6 +222,7 @@ def test_needs_the_kernel(text, sentence):
             "q: Q6 SPECIES=1-8 R_0=1 SWITCH={CUBIC D_0=1 D_MAX=2}",
             r"R_0: got it beside SWITCH, expected one of them",
         ),
+        ("UPPER_WALLS ARG=cv.mean AT=1 KAPPA=1 STRIDE=0", "expected a number above 0"),
         ("q: Q6 SPECIES=1-8 R_0=x", r"\[Q6\] R_0: got 'x', expected a number"),
         (
             "q: Q6 SPECIES=1-8 SWITCH={CUBIC D_0=2 D_MAX=1}",

@@ -8,8 +8,8 @@ from .combination import combine
 from .loading import load_runs
 from .names import check_observable
 from .reports import report_of
-from .section_list import Sections
-from .sections import Section, average, averages_of
+from .section_list import Section, Sections
+from .sections import average, averages_of
 from .transitions import Transition, locate
 
 __all__ = [

@@ -26,7 +26,8 @@ from .reports import (
     result_in,
     sections_in,
 )
-from .sections import averages_of, name_among
+from .section_list import name_among
+from .sections import averages_of
 
 _FACTS = {"n_atoms": "", "n_molecules": "", "temperature_K": "K", "kT_eV": "eV"}  # with units
 _Section = dict[str, Any]  # "inputs" and "observables", as in JSON

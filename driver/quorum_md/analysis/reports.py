@@ -23,7 +23,8 @@ from ..runs.lammps.selection import LeftOutRuns
 from ..runs.momenta import FREE
 from ..runs.read import kind_of
 from ..runs.records import read_records
-from .sections import Section, averages_of, find_calibration, notes_on
+from .section_list import Section
+from .sections import averages_of, find_calibration, notes_on
 
 SOURCE = "give what `quorum reweight --json` wrote"
 BY_PRESSURE = "by_pressure"  # `sections_in` adds it to the inputs of a list of pressures

@@ -1,22 +1,41 @@
-"""The sections of `averages_of` as a whole: a short text, a table and a figure."""
+"""The sections that `averages_of` returns, with their text, their table and their figure."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
 from ..averages.result_rows import format_html, format_rows, list_rows
+from ..averages.reweighting import Reweighted
+from ..base.checks import nearest
 from ..base.tables import PathLike
 from ..errors import QuorumError
+from ..runs.columns import Observable
+from ..runs.lammps.thermo_names import ALIASES
+from ..runs.run import Run
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from pandas import DataFrame
 
-    from .sections import Section
-
 _MOST_SHOWN = 6  # sections or observables in a text
+_SYNONYMS = ("PotEng", "potential", "energy"), ("Volume", "volume")  # of LAMMPS, i-PI and frames
+Results = list[tuple[Observable, Reweighted]]
+
+
+def name_among(asked: str, names: Sequence[str]) -> str | None:
+    """The one of `names` that is meant: LAMMPS's keyword of a column will do ("pe"), and so will
+    an observable without its options if that leaves no doubt."""
+    asked = f"{asked}()" if f"{asked}()" in names and asked not in names else asked
+    asked = asked if asked in names else " → ".join(x.strip() for x in asked.split("->"))
+    without_options = [name for name in names if name.partition(":")[0] == asked]
+    if asked not in names and len(without_options) == 1:
+        return without_options[0]
+    column = ALIASES.get(asked, asked)
+    same = next((group for group in _SYNONYMS if column in group), ())
+    return next((name for name in (asked, column, *same) if name in names), None)
 
 
 def list_few(words: list[str]) -> str:
@@ -25,7 +44,37 @@ def list_few(words: list[str]) -> str:
     return ", ".join([*words[: _MOST_SHOWN - 1], "…", words[-1]] if is_long else words)
 
 
-class Sections(list["Section"]):
+class Section(NamedTuple):
+    """Averages at one temperature or pressure, or of one potential."""
+
+    frames: Run
+    parts: list[Run]  # the frames that each observable is known in
+    results: Results
+    potential: str = ""  # name of the potential, with --each potential
+    pressure_GPa: float | None = None  # with --each pressure or --at-pressure
+
+    @property
+    def name(self) -> str:
+        """The potential, the pressure or the temperature, whichever differs between sections."""
+        if self.pressure_GPa is not None:
+            return f"{self.pressure_GPa:g} GPa"
+        return self.potential or f"{self.frames.temperature_K:g} K"
+
+    def __repr__(self) -> str:
+        return repr(Sections([self]))
+
+    def _repr_html_(self) -> str:
+        return Sections([self])._repr_html_()
+
+    def result(self, name: str) -> Reweighted:
+        """The average of one observable."""
+        results = {observable.name: result for observable, result in self.results}
+        if (known := name_among(name, [*results])) is None:
+            raise QuorumError(f"{name}: was not averaged; {nearest(name, results)}")
+        return results[known]
+
+
+class Sections(list[Section]):
     """A list of `Section`, one for each temperature, pressure or potential."""
 
     def to_pandas(self) -> DataFrame:
@@ -60,9 +109,20 @@ class Sections(list["Section"]):
 
         A notebook displays the figure. `filename` is a PNG, PDF or SVG file to write.
         """
-        from ..figures.results import draw_sections
+        from ..figures.results import Point, draw_results
 
-        return draw_sections(self, filename)
+        points = [
+            Point(
+                result,
+                x.frames.temperature_K if x.pressure_GPa is None else x.pressure_GPa,
+                x.potential,
+            )
+            for x in self
+            for _, result in x.results
+        ]
+        fixed = {True: "V", False: "p", None: ""}[self[0].frames.constant_volume]
+        against = "T / K" if self[0].pressure_GPa is None else "P / GPa"
+        return draw_results(points, against, filename, fixed)
 
     def __repr__(self) -> str:
         names = dict.fromkeys(x.name for section in self for x, _ in section.results)

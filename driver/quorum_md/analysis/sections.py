@@ -24,7 +24,6 @@ from ..errors import QuorumError, few
 from ..observables import Trajectory
 from ..runs.columns import Observable
 from ..runs.dielectric import CONSTANT, TENSOR
-from ..runs.lammps.thermo_names import ALIASES
 from ..runs.pool import check_pressure, pooled
 from ..runs.run import ALLOWED_KT, Run, name_function
 from ..units import BAR_GPA
@@ -35,7 +34,7 @@ from .named_frames import add_named_motions, add_named_positions
 from .names import check_known
 from .objects import ObservableLike, ObservablesLike, as_file, is_frames, name_observables
 from .per import Per
-from .section_list import Sections
+from .section_list import Section, Sections
 from .trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories, assign_files
 
 # --------------------------------------------------------------------------------------------------
@@ -112,39 +111,7 @@ def potential_sources(runs: Sequence[Run]) -> list[PotentialSource]:
 # --------------------------------------------------------------------------------------------------
 # Averages of runs by the names of observables: at each state, or for each potential.
 
-_SYNONYMS = ("PotEng", "potential", "energy"), ("Volume", "volume")  # of LAMMPS, i-PI and frames
 RunsLike = PathLike | Run | Sequence[Run] | Sequence[Atoms]
-Results = list[tuple[Observable, Reweighted]]
-
-
-class Section(NamedTuple):
-    """Averages at one temperature or pressure, or of one potential."""
-
-    frames: Run
-    parts: list[Run]  # the frames that each observable is known in
-    results: Results
-    potential: str = ""  # name of the potential, with --each potential
-    pressure_GPa: float | None = None  # with --each pressure or --at-pressure
-
-    @property
-    def name(self) -> str:
-        """The potential, the pressure or the temperature, whichever differs between sections."""
-        if self.pressure_GPa is not None:
-            return f"{self.pressure_GPa:g} GPa"
-        return self.potential or f"{self.frames.temperature_K:g} K"
-
-    def __repr__(self) -> str:
-        return repr(Sections([self]))
-
-    def _repr_html_(self) -> str:
-        return Sections([self])._repr_html_()
-
-    def result(self, name: str) -> Reweighted:
-        """The average of one observable."""
-        results = {observable.name: result for observable, result in self.results}
-        if (known := name_among(name, [*results])) is None:
-            raise QuorumError(f"{name}: was not averaged; {nearest(name, results)}")
-        return results[known]
 
 
 class _Group(NamedTuple):
@@ -517,19 +484,6 @@ def observables_of(
             check_known(name, own)
             chosen += [(own, own.observable(f"{x}", units)) for x in own.expand(name)]
     return chosen
-
-
-def name_among(asked: str, names: Sequence[str]) -> str | None:
-    """The one of `names` that is meant: LAMMPS's keyword of a column will do ("pe"), and so will
-    an observable without its options if that leaves no doubt."""
-    asked = f"{asked}()" if f"{asked}()" in names and asked not in names else asked
-    asked = asked if asked in names else " → ".join(x.strip() for x in asked.split("->"))
-    without_options = [name for name in names if name.partition(":")[0] == asked]
-    if asked not in names and len(without_options) == 1:
-        return without_options[0]
-    column = ALIASES.get(asked, asked)
-    same = next((group for group in _SYNONYMS if column in group), ())
-    return next((name for name in (asked, column, *same) if name in names), None)
 
 
 def misses(sections: Sequence[Section], largest: float) -> list[str]:

@@ -22,6 +22,7 @@ from ..base.reasons import (
 )
 from ..base.unit_symbols import same_unit, unit_product
 from ..errors import QuorumError
+from ..units import BOLTZMANN_EV_K
 from .model_error import spread, upper_bound
 from .origin import Origin, check_same_committee, joined_origin, other_potentials
 from .verdict import worst
@@ -190,9 +191,10 @@ class Result(WithReasons):
 
     def plot(self, filename: PathLike | None = None) -> Figure:
         """Draw it with both errors. A notebook displays the figure; `filename` gets a copy."""
-        from ..figures.results import draw_result
+        from ..figures.results import Point, draw_results
 
-        return draw_result(self, filename)
+        kelvin = getattr(self, "kT_eV", 0.0) / BOLTZMANN_EV_K
+        return draw_results([Point(self, kelvin)], "T / K" if kelvin else "", filename)
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()

@@ -34,8 +34,12 @@ MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contrib
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
+_OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
 _MORE_DATA = "fit the committee to more data of this state"
+WITH_RUNS = {  # advice on members that are trained separately; {} says which of them to run
+    Kind.HIGHER_ORDERS: f"{{}}, or {_MORE_DATA}",
+    Kind.UNRESOLVED_ORDER: "run longer, take a smaller box, or {}",
+}
 _CONSTANT_GAPS = Reason(
     Kind.CONSTANT_GAPS,
     "the members' energies differ only by constants, up to rounding, so that this run says nothing "
@@ -257,7 +261,7 @@ def expansion(e: Evidence) -> Reason | None:
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
             f"the first (limit {100 * limit:.0f} %), {spread}",
-            _MORE_DATA if e.is_linear else f"{OWN_RUNS}, or {_MORE_DATA}",
+            _MORE_DATA if e.is_linear else WITH_RUNS[Kind.HIGHER_ORDERS].format(_OWN_RUNS),
             level="invalid" if is_invalid else "doubtful",
         )
     if e.nonlinearity < 1 or e.is_linear:
@@ -268,7 +272,7 @@ def expansion(e: Evidence) -> Reason | None:
                 Kind.UNRESOLVED_ORDER,
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
                 f"{spread}",
-                f"run longer, take a smaller box, or {OWN_RUNS}",
+                WITH_RUNS[Kind.UNRESOLVED_ORDER].format(_OWN_RUNS),
             )
     return None
 

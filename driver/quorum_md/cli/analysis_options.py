@@ -41,7 +41,7 @@ def add_driver(add: Add) -> None:
 def add_run(parser: Parser, add: Add) -> None:
     """Add the options that name a run and its observables."""
     several: dict[str, Any] = {"nargs": "+", "action": "append", "metavar": "FILE"}
-    runs = "logs, i-PI properties, extended XYZ, a record, GPUMD's run.in, or HDF5 of torch-sim"
+    runs = "a log, record, extended XYZ, or other run of an engine"
     add("files", nargs="*", metavar="FILE", help=runs)
     add("--input", metavar="XML", help="i-PI input, which names its output files")
     add_shared(add, "--temperature")

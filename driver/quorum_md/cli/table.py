@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from ..analysis.sections import Section, describe_members, notes_on
+from ..analysis.section_list import Section
+from ..analysis.sections import describe_members, notes_on
 from ..averages.explain import second_order
 from ..averages.result import is_bound, rounded
 from ..averages.result_rows import format_rows, name_rows

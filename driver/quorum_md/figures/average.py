@@ -33,8 +33,8 @@ from . import (
     style,
 )
 from .draw import draw_curves, draw_named, lines, names_height
+from .plotted import Averages, axes_of, by_unit
 from .quantities import quantity, typeset, unit_in
-from .series import Averages, axes_of, by_unit
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -266,10 +266,12 @@ def _influence(ax: Axes, item: _Item, rms: Array) -> None:
     run, observable, _ = item
     several = run.frame_weights is not None and len(run.frame_weights.lengths) > 1
     x = np.arange(len(rms)) if several else run.steps
-    # many frames share a pixel, which shows their least and their largest
-    starts = np.arange(0, len(rms), -(-len(rms) // _N_PIXELS))
-    ends = np.column_stack([f.reduceat(rms, starts) for f in (np.minimum, np.maximum)]).ravel()
-    ax.plot(x[starts].repeat(2), ends, color=DARK, lw=0.6, rasterized=True, label="_every frame")
+    heights = rms
+    if len(rms) > 2 * _N_PIXELS:  # a pixel shows the least and the largest of its frames
+        starts = np.arange(0, len(rms), len(rms) // _N_PIXELS)
+        heights = np.column_stack([f.reduceat(rms, starts) for f in (np.minimum, np.maximum)])
+        x = x[starts].repeat(2)
+    ax.plot(x, heights.ravel(), color=DARK, lw=0.6, rasterized=True, label="_every frame")
     ax.axhline(np.sqrt(np.mean(rms**2)), color=ORANGE, lw=1.2, ls="--", label="rms over frames")
     ax.set(xlabel="frame of all runs" if several else "step", ylim=(0, 1.05 * rms.max()))
     ax.set_ylabel(" / ".join(filter(None, ["share of ± model", _unit(observable)])))

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from ..errors import QuorumError
-from ..observables import Axis
+from ..observables.frames import Axis
 from . import (
     BLUE,
     COLUMN_IN,
@@ -30,8 +30,8 @@ from . import (
     plain,
     style,
 )
+from .plotted import Averages
 from .quantities import typeset
-from .series import Averages
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from itertools import product
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ..analysis.per import Per
 from ..analysis.reports import BY_PRESSURE, read_report, sections_in
-from ..analysis.sections import name_among
+from ..analysis.section_list import name_among
 from ..averages.result import error_or_bound, is_bound
 from ..base.arrays import Array
 from ..base.unit_symbols import split_per, symbol
@@ -24,47 +22,12 @@ from ..runs.lammps.thermo_names import ALIASES
 from ..runs.momenta import ADVICE, FREE
 from ..runs.run import check_atoms
 from . import plain
+from .plotted import Averages, axes_of, by_unit, select_number
 from .quantities import quantity
 
 _LONGEST = 30  # most characters of a file name in a legend
 _SITES = re.compile(",sites=[^,]*")  # an option of short-range order
 _LISTED = 20  # most names in a message
-
-
-@dataclass(frozen=True)
-class Averages:
-    """Averages of one observable at n values of `x`, usually temperatures, in ascending order.
-
-    Curves and named numbers, such as the order of each pair of elements, have further dimensions.
-    """
-
-    x: Array  # (n,)
-    mean: Array  # (n, …)
-    sampling: Array  # (n, …)
-    model: Array  # (n, …) model error, or its bound where it is not resolved; NaN if unknown
-    members: Array  # (n, K, …); K = 0 without a committee; smaller committees are padded with NaN
-    axes: tuple[Axis, ...] = ()  # one for each further dimension
-    names: tuple[str, ...] = ()  # names of the numbers at one x; empty for curves
-    label: str = ""  # axis label with symbol and unit; by default the observable's name
-    verdicts: tuple[str, ...] = ()  # at each x, if known
-    labels: tuple[str, ...] = ()  # potential or run at each x; a line joins equal labels
-    bounds: NDArray[np.bool_] | None = None  # (n, …) True where `model` is a bound
-    by_pressure: bool = False  # `x` is the pressure in GPa
-
-    @property
-    def at_most(self) -> NDArray[np.bool_]:
-        """Mask of the model errors that are upper bounds; all False without `bounds`."""
-        return np.zeros(self.mean.shape, dtype=bool) if self.bounds is None else self.bounds
-
-    @property
-    def is_curve(self) -> bool:
-        """True if the last axis has numbers, as r in g(r)."""
-        return bool(self.axes) and not self.names
-
-    @property
-    def titles(self) -> list[str]:
-        """Titles of the panels, as "shell 2"; a single panel has none."""
-        return [", ".join(labels) for labels in product(*(axis.labels for axis in self.axes[:-1]))]
 
 
 def read_series(
@@ -160,34 +123,8 @@ def _picked(series: dict[str, Averages], parts: Sequence[str]) -> dict[str, Aver
                 raise QuorumError(f"--part: got {part}, but no observable has parts; leave it out")
             listed = ", ".join([*names][:_LISTED]) + (", …" if len(names) > _LISTED else "")
             raise QuorumError(f"--part: got {part}, expected names among {listed}")
-        picked |= {f"{key}: {data.names[k]}": _number(data, k) for key, data, k in matches}
+        picked |= {f"{key}: {data.names[k]}": select_number(data, k) for key, data, k in matches}
     return picked
-
-
-def _number(data: Averages, k: int) -> Averages:
-    """The named number k as a single number. Its name is added to the label."""
-    index: Any = (..., *np.unravel_index(k, data.mean.shape[1:]))
-    name, slash, unit = data.label.partition(" / ")
-    label = f"{name} ({plain(data.names[k])}){slash}{unit}"
-    if units := data.axes[-1].units:
-        label = quantity(data.names[k], units[k])
-    return replace(
-        data,
-        mean=data.mean[index],
-        sampling=data.sampling[index],
-        model=data.model[index],
-        members=data.members[index],
-        bounds=data.at_most[index],
-        axes=(),
-        names=(),
-        label=label,
-    )
-
-
-def by_unit(data: Averages) -> dict[str, Averages]:
-    """Named numbers that have a unit each, as single numbers by "name / unit"."""
-    keys = (" / ".join(filter(None, x)) for x in zip(data.names, data.axes[-1].units, strict=True))
-    return {key: _number(data, k) for k, key in enumerate(keys)}
 
 
 def _read(
@@ -343,11 +280,6 @@ def doubts(series: dict[str, Averages], against: str) -> list[str]:
             text = "; ".join(map(str.rstrip, texts))
             sentences.append(f"{label.partition(': ')[0]}: {text}; `quorum reweight` says why")
     return list(dict.fromkeys(sentences))
-
-
-def axes_of(axes: Sequence[Axis], shape: Sequence[int]) -> tuple[Axis, ...]:
-    """Axes of an array, or its components where it has none."""
-    return tuple(axes) or tuple(Axis("component", "", (*range(1, n + 1),)) for n in shape)
 
 
 def as_text(series: dict[str, Averages], against: str) -> str:

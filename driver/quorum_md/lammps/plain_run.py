@@ -25,6 +25,8 @@ _KEYWORDS = {"volume": "iso {}", "axis": "aniso {} couple xy", "edges": "aniso {
 FREEDOM_OF_BAROSTAT = {"iso": "volume", "aniso": "edges", "tri": "all"}
 _HALTED = "Fix halt condition"  # in the output of LAMMPS
 _COOLING_STEPS = 500
+_MOST_HEATING = 20.0  # of the kinetic temperature of a small cell
+_HARMLESS_K = 30_000.0  # as the relaxation of a poor start may give
 
 
 def integrator(freedom: str, pressure: object, time: str, kelvin: object, more: str) -> str:
@@ -157,6 +159,7 @@ class PlainRun:
         guard = CollapseGuard([*self.atoms.symbols], self.atoms.get_volume(), self.pressure_GPa)
         lines += [
             *guard.list_halt_commands(1, "soft"),
+            *(self._halt_explosion() if self.comm else ()),
             f"thermo_style custom {columns}",
             "thermo_modify norm no flush yes format float %.15g",
             f"thermo {self.row_steps}",
@@ -185,6 +188,14 @@ class PlainRun:
         heating = "fix move all nve", bath(self.start_K, self.seed), settle
         cooling = bath(kelvin, 10 * self.seed), f"run {_COOLING_STEPS}", "unfix move"
         return [*heating, *cooling, move, self.swaps, settle]
+
+    def _halt_explosion(self) -> list[str]:
+        """Halt before an atom leaps over the box, at which LAMMPS would crash this process."""
+        most_K = max(_MOST_HEATING * max(self.temperature_K, self.start_K), _HARMLESS_K)
+        return [
+            f'variable is_exploding equal "!(temp < {most_K:g})"',
+            "fix explosion all halt 1 v_is_exploding > 0.5 error soft",
+        ]
 
     def _halt(self, limits: Limits) -> list[str]:
         n_members, spread_eV, strain = limits

@@ -12,9 +12,9 @@ from itertools import chain, zip_longest
 
 import numpy as np
 
-from ..averages.distance import N_TRIAL_MEMBERS, name_members
+from ..averages.distance import N_TRIAL_MEMBERS, find_far_members, name_members
 from ..averages.reweighting import RUN_FAR_MEMBERS, Reweighted
-from ..averages.verdict import OWN_RUNS
+from ..averages.verdict import WITH_RUNS
 from ..base.reasons import Kind
 
 
@@ -25,17 +25,23 @@ def rank_members(result: Reweighted, soft: Sequence[int]) -> list[int]:
     return [*dict.fromkeys(member for member in turns if member is not None)]
 
 
-def advise_trials(result: Reweighted, soft: Sequence[int], own_runs: Sequence[int]) -> Reweighted:
-    """Return an average whose reasons name the next few members to run, if there are more."""
+def advise_trials(
+    result: Reweighted, soft: Sequence[int], own_runs: Sequence[int], is_of_mean: bool
+) -> Reweighted:
+    """Return an average whose reasons name the next few members to run, if there are more.
+
+    `is_of_mean` says that the mean of separately trained members drove the run.
+    """
     left = [member for member in rank_members(result, soft) if member not in own_runs]
     if len(left) <= N_TRIAL_MEMBERS:
         return result
     advice = RUN_FAR_MEMBERS.format(members=name_members(left[:N_TRIAL_MEMBERS]))
-    reasons = []
-    for reason in result.reason_details:
-        if reason.kind == Kind.FAR_MEMBERS and " more alone" in reason.advice:
-            reason = reason.but(advice=advice + reason.advice.partition("--pool")[2])
-        reasons.append(reason.but(advice=reason.advice.replace(OWN_RUNS, advice)))
+    far = find_far_members(result.distances) if result.distances is not None else []
+    is_wide = len({*far, *soft} - {*own_runs}) > N_TRIAL_MEMBERS
+    advices = {Kind.FAR_MEMBERS: advice} if is_wide else {}
+    if is_of_mean:
+        advices |= {kind: text.format(advice) for kind, text in WITH_RUNS.items()}
+    reasons = [x.but(advice=advices.get(x.kind, x.advice)) for x in result.reason_details]
     return replace(result, reason_details=reasons)
 
 

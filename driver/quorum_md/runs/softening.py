@@ -45,13 +45,17 @@ class _Crystal(Run, Protocol):
     @property
     def n_atoms(self) -> int | None: ...
     @property
+    def reference_name(self) -> str: ...
+    @property
     def potentials(self) -> tuple[str, ...]: ...
 
 
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
     soft = find_soft_members(run, committee, result)
-    return advise_trials(_add_soft(run, committee, result, soft), soft, committee.own_runs)
+    is_of_mean = run.reference_name == "mean" and not committee.is_linear
+    result = _add_soft(run, committee, result, soft)
+    return advise_trials(result, soft, committee.own_runs, is_of_mean)
 
 
 def _add_soft(

@@ -48,7 +48,7 @@ def is_of_torch_sim(path: PathLike) -> bool:
     try:
         with h5py.File(path, "r", locking=False) as file:
             return all(name in file for name in ("header", "data", "steps"))
-    except OSError:  # the reader of records names the damage
+    except (OSError, RuntimeError):  # the reader of records names the damage
         return False
 
 
@@ -68,7 +68,7 @@ def read_arrays(path: PathLike, without: tuple[str, ...] = ()) -> dict[str, Reco
                 is_kept = current_branch(steps[:n_whole])
                 if n_whole:
                     arrays[name] = Recorded(steps[:n_whole][is_kept], values[:n_whole][is_kept])
-    except (OSError, KeyError, ValueError) as error:
+    except (OSError, RuntimeError, KeyError, ValueError) as error:
         raise QuorumError(
             f"{path}: cannot be read as a trajectory of torch-sim ({error}); give a whole copy"
         ) from error

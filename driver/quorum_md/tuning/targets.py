@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ..analysis.reports import is_report, read_report, result_in, sections_in
-from ..analysis.sections import name_among
+from ..analysis.section_list import name_among
 from ..averages import Result
 from ..base.checks import nearest
 from ..base.unit_symbols import converted_like, same_unit, split_per, symbol, unit_product

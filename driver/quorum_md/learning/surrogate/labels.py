@@ -75,7 +75,8 @@ class Teacher:
 def relax_crystals(team: Team[Teacher], system: System) -> list[Static]:
     """Return each perfect crystal, and both ends of a solution, at the potential's volume."""
     starts = small_starts(system, USUAL_ATOMS, is_tight=True)
-    crystals = [(x, y) for x in system.phases if not x.is_melt for y in list_static_fractions(x)]
+    solids = [phase for phase in system.phases if not phase.is_melt]
+    crystals = [(phase, x) for phase in solids for x in list_static_fractions(phase)]
     cells = []
     for phase, fraction in crystals:
         cells.append(arranged(phase, starts[phase.name], fraction, np.random.default_rng(0)))
@@ -92,9 +93,14 @@ def relax_crystals(team: Team[Teacher], system: System) -> list[Static]:
 
 def label_structures(team: Team[Teacher], structures: Sequence[Atoms]) -> list[Atoms]:
     """Let all ranks label structures. The results do not depend on the number of ranks."""
-    groups = [[*own] for _, own in groupby(structures, lambda x: (name_phase(x), len(x)))]
-    tasks = [x[k : k + _FRAMES_OF_TASK] for x in groups for k in range(0, len(x), _FRAMES_OF_TASK)]
-    outcomes = team.share(Teacher.label, tasks, lambda x: len(x) * len(x[0]), "labels", "batches")
+    groups = [
+        [*own] for _, own in groupby(structures, lambda atoms: (name_phase(atoms), len(atoms)))
+    ]
+    size = _FRAMES_OF_TASK
+    tasks = [group[k : k + size] for group in groups for k in range(0, len(group), size)]
+    outcomes = team.share(
+        Teacher.label, tasks, lambda task: sum(map(len, task)), "labels", "batches"
+    )
     return [atoms for results in outcomes for atoms in results]
 
 

@@ -54,7 +54,7 @@ class Sampler:
     def __post_init__(self) -> None:
         statics = relax_crystals(self.team, self.system)
         self._cells = Cells(self.system, Reference(), statics, USUAL_ATOMS)
-        for phase in (x for x in self.system.phases if x.is_solution and not x.is_melt):
+        for phase in (one for one in self.system.phases if one.is_solution and not one.is_melt):
             margin = _BEYOND_FRACTIONS[phase.is_ordered] * phase.table.widen
             ends = np.clip(np.add(phase.fractions, [-margin, margin]), *phase.widest_fractions)
             self._cells.widened[phase.name] = (*ends.tolist(),)
@@ -62,14 +62,13 @@ class Sampler:
     @property
     def has_order(self) -> bool:
         """True if a crystal keeps some pairs of elements apart, as a salt does."""
-        return any(has_order(x.distances_A) for x in self._cells.statics)
+        return any(has_order(static.distances_A) for static in self._cells.statics)
 
     @property
     def new_phases(self) -> set[str]:
         """The names of the phases that lack their first structures."""
-        return {x.name for x in self.system.phases} - {
-            *map(name_phase, filter(is_first, self.known))
-        }
+        labelled = {*map(name_phase, filter(is_first, self.known))}
+        return {phase.name for phase in self.system.phases} - labelled
 
     def label_first(self, rng: Generator) -> list[Atoms]:
         """Return labels of displaced crystals and packed melts, for the `new_phases`."""
@@ -88,7 +87,7 @@ class Sampler:
 
     def guess_meltings_K(self, model: Path, rng: Generator) -> list[float]:
         """Return the lowest and the highest rough melting point of a surrogate."""
-        statics = [x for x in self._cells.statics if not x.phase.table.candidate]
+        statics = [static for static in self._cells.statics if not static.phase.table.candidate]
         guesses_K = self._open_runs(model).melting_guesses_K((), rng, statics)
         return find_outer_meltings_K(statics, guesses_K)
 
