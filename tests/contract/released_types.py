@@ -45,7 +45,9 @@ def alternatives(annotation):
             return inner | {"None"} if name == "Optional" else inner
         if name == "PathLike":  # of this package
             return {"str", "other"}
-        name = {"Literal": "str", "NoneType": "None", "Sections": "list"}.get(name, name)
+        if name.endswith(".Sections"):  # a subclass of list
+            return {"list"}
+        name = {"Literal": "str", "NoneType": "None"}.get(name, name)
         return {name if name in BUILT_IN else "other"}
 
     text = annotation if isinstance(annotation, str) else inspect.formatannotation(annotation)

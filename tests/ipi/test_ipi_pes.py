@@ -251,9 +251,15 @@ def test_parameters_that_are_none(parameters, words):
 def test_parameters_as_i_pi_reads_them(tmp_path, crystal):
     write(tmp_path / "start.xyz", crystal)
     given = {"model": 7, "template": str(tmp_path / "start.xyz"), "member_forces": True}
-    with patch("quorum_md.ipi.model.load_once", return_value=Anything()):
+    with loading(Anything()):
         model = from_words("[parameters]", IpiModel, given)
     assert (model.model, model.member_forces) == ("7", True)
+
+
+def loading(potential):
+    """Let every model be this potential, without the warning that it is a single one."""
+    replaced = {"load_once": lambda *_: potential, "_warn_once_if_single": lambda _: None}
+    return patch.multiple("quorum_md.ipi.model", **replaced)
 
 
 class Anything:
@@ -285,7 +291,7 @@ def anything(tmp_path, crystal):
     write(tmp_path / "start.xyz", crystal)
 
     def made(**values):
-        with patch("quorum_md.ipi.model.load_once", return_value=Anything(**values)):
+        with loading(Anything(**values)):
             return IpiModel("m.pt", str(tmp_path / "start.xyz"))
 
     return made
@@ -330,7 +336,7 @@ def with_template(tmp_path, template, **kwargs):
     write(tmp_path / "template.xyz", template, **kwargs)
     potential = Anything()
     potential.species = ()
-    with patch("quorum_md.ipi.model.load_once", return_value=potential):
+    with loading(potential):
         return IpiModel("m.pt", str(tmp_path / "template.xyz"))
 
 

@@ -13,7 +13,7 @@ from test_phases_lammps import FCC, SIGMA_A, write
 import quorum_md
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.learning.surrogate import loop
+from quorum_md.learning.surrogate import labels, loop
 from quorum_md.learning.surrogate.start import run_with_potential
 from quorum_md.phases import analyse
 from quorum_md.phases.fit.link import estimate
@@ -104,10 +104,26 @@ def test_a_failed_check_gets_one_refit_with_whole_boxes(finished, tmp_path, monk
     assert found.verdict == "doubtful" and "remove surrogate" in found.reasons[0]
 
 
-def test_a_potential_whose_melt_falls_into_a_hole_gets_no_surrogate(tmp_path, capsys):
+def write_hole(folder):
     script = "pair_style hybrid/overlay morse 4.5 cosine/squared 2.3\npair_modify shift yes\n"
     script += "pair_coeff * * morse 0.3 1.2 3.0\npair_coeff * * cosine/squared 30 0.8\n"
     phases = PHASES.replace("Ar", "Au")
-    path = write(tmp_path, script, "temperatures_K = [100, 6000]", phases, "", "surrogate = true")
-    assert main(["phases", path]) == 2
+    return write(folder, script, "temperatures_K = [100, 6000]", phases, "", "surrogate = true")
+
+
+@pytest.mark.slow
+def test_a_melt_that_falls_into_a_hole_gets_no_melting_point(tmp_path, capsys):
+    """The short runs of its first surrogate explode, and so could crash LAMMPS in this process."""
+    assert main(["phases", path := write_hole(tmp_path)]) == 1
+    assert "repulsive core" in " ".join(capsys.readouterr().out.split())
+    assert not analyse(path).transitions
+
+
+def test_a_potential_without_a_sound_melt_gets_no_surrogate(tmp_path, capsys, monkeypatch):
+    def label_crystals(teacher, frames):
+        return [] if labels.name_phase(frames[0]) == "melt" else label(teacher, frames)
+
+    label = labels.Teacher.label
+    monkeypatch.setattr(labels.Teacher, "label", label_crystals)
+    assert main(["phases", write_hole(tmp_path)]) == 2
     assert "all small cells of melt" in capsys.readouterr().err

@@ -11,7 +11,7 @@ import numpy as np
 
 from .distance import name_members
 from .ensemble import FrameWeights
-from .result import join_errors, rounded
+from .result_rows import join_errors, rounded
 from .reweighting import Reweighted
 from .verdict import EFFECTIVE_DOUBTFUL, SECOND_TO_FIRST_DOUBTFUL
 

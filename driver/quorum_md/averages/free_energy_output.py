@@ -10,7 +10,7 @@ from .distance import describe_distances
 from .free_energy import FreeEnergies
 from .melting import MeltingPoint
 from .members import compute_interval_factor, describe_interval, interval_for_json
-from .result import rounded
+from .result_rows import rounded
 
 
 def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:

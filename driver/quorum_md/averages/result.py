@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import math
 import operator
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -25,49 +24,13 @@ from ..errors import QuorumError
 from ..units import BOLTZMANN_EV_K
 from .model_error import spread, upper_bound
 from .origin import Origin, check_same_committee, joined_origin, other_potentials
+from .result_rows import format_result_html, join_errors, rounded
 from .verdict import worst
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from ..base.tables import PathLike
-
-# --------------------------------------------------------------------------------------------------
-# Numbers rounded to their errors.
-
-
-def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[str, str, str]:
-    """Mean, sampling error and model error as text, with two digits of the smaller error.
-
-    A model error of NaN, which is unknown, is "–". One of 0 is "< noise" if `noise`, its upper
-    bound, is not 0.
-    """
-    resolved = not model <= 0 < noise
-    model = model if resolved else noise
-    known = sampling if math.isnan(model) else model
-    scale = max(min(sampling, known), max(sampling, known) / 100)
-    decimals = 1 - math.floor(math.log10(scale)) if scale > 0 else 6
-    decimals = min(max(decimals, 0), 12)
-
-    def text(value: float) -> str:
-        if math.isnan(value):
-            return "–"  # unknown, which is not 0
-        digits = f"{value:.{decimals}f}"
-        return digits if value == 0 or float(digits) != 0 else f"{value:.1g}"
-
-    return f"{mean:.{decimals}f}", text(sampling), ("" if resolved else "< ") + text(model)
-
-
-def join_errors(mean: str, sampling: str, model: str, unit: str) -> str:
-    """Return the texts of `rounded` as one; `model` is "" without a committee."""
-    text = f"{mean} ± {sampling} (sampling)"
-    if model.startswith("<"):
-        return f"{text} {unit}".rstrip() + f", model error {model}"
-    return f"{text} ± {model} (model) {unit}".rstrip() if model else f"{text} {unit}".rstrip()
-
-
-# --------------------------------------------------------------------------------------------------
-# The shape of every result: a number with two errors and a verdict; and arithmetic on it.
 
 _MOST_BEND = 0.3  # second over first order of a formula, within one sampling error
 _BENDS = Reason(
@@ -205,8 +168,6 @@ class Result(WithReasons):
         return f"<{self.origin.name or type(self).__name__}: {self}>"
 
     def _repr_html_(self) -> str:
-        from .result_rows import format_result_html
-
         return format_result_html(self)
 
     def __str__(self) -> str:

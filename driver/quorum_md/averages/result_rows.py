@@ -1,16 +1,68 @@
-"""The rows of a result in a table, which the terminal and the HTML reports share."""
+"""The numbers of a result as text, which the terminal, the reports and notebooks share."""
 
+import math
 from collections.abc import Mapping, Sequence
 from html import escape
-from typing import Any
+from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .result import Result, rounded
+from .origin import Origin
 
 _MOST_NAMED = 120  # numbers of one result that get a row each, if they have names
 _MOST_UNNAMED = 12
+
+
+class Tabulated(Protocol):
+    """The attributes of a `Result` that a table shows."""
+
+    @property
+    def mean(self) -> Any: ...
+    @property
+    def sampling_error(self) -> Any: ...
+    @property
+    def model_error(self) -> Any: ...
+    @property
+    def model_error_bound(self) -> Any: ...
+    @property
+    def origin(self) -> Origin: ...
+    @property
+    def unit(self) -> str: ...
+    @property
+    def verdict(self) -> str: ...
+    @property
+    def reasons(self) -> Sequence[str]: ...
+
+
+def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[str, str, str]:
+    """Mean, sampling error and model error as text, with two digits of the smaller error.
+
+    A model error of NaN, which is unknown, is "–". One of 0 is "< noise" if `noise`, its upper
+    bound, is not 0.
+    """
+    resolved = not model <= 0 < noise
+    model = model if resolved else noise
+    known = sampling if math.isnan(model) else model
+    scale = max(min(sampling, known), max(sampling, known) / 100)
+    decimals = 1 - math.floor(math.log10(scale)) if scale > 0 else 6
+    decimals = min(max(decimals, 0), 12)
+
+    def text(value: float) -> str:
+        if math.isnan(value):
+            return "–"  # unknown, which is not 0
+        digits = f"{value:.{decimals}f}"
+        return digits if value == 0 or float(digits) != 0 else f"{value:.1g}"
+
+    return f"{mean:.{decimals}f}", text(sampling), ("" if resolved else "< ") + text(model)
+
+
+def join_errors(mean: str, sampling: str, model: str, unit: str) -> str:
+    """Return the texts of `rounded` as one; `model` is "" without a committee."""
+    text = f"{mean} ± {sampling} (sampling)"
+    if model.startswith("<"):
+        return f"{text} {unit}".rstrip() + f", model error {model}"
+    return f"{text} ± {model} (model) {unit}".rstrip() if model else f"{text} {unit}".rstrip()
 
 
 def format_numbers(
@@ -26,13 +78,13 @@ def format_numbers(
     return [[*rounded(*row)] if np.isfinite(row[0]) else ["–"] * 3 for row in rows]
 
 
-def format_rows(result: Result, factor: float = 1.0) -> list[list[str]]:
+def format_rows(result: Tabulated, factor: float = 1.0) -> list[list[str]]:
     """Return `format_numbers` of a result, which is multiplied by a factor."""
     numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
     return format_numbers(*(factor * np.asarray(x) for x in numbers))
 
 
-def name_rows(result: Result) -> list[str]:
+def name_rows(result: Tabulated) -> list[str]:
     """Return the name of each number of a result; none if they are too many for a table."""
     origin = result.origin
     size = np.size(result.mean)
@@ -41,7 +93,7 @@ def name_rows(result: Result) -> list[str]:
     return list_rows(result) if size <= _MOST_UNNAMED else []
 
 
-def list_rows(result: Result) -> list[str]:
+def list_rows(result: Tabulated) -> list[str]:
     """Return the name of each number of a result, however many they are."""
     origin = result.origin
     places = np.ndindex(np.shape(result.mean))
@@ -57,7 +109,7 @@ def format_html(head: Sequence[str], rows: Sequence[Sequence[str]], notes: Seque
     return f"<table>{table}</table>" + "".join(f"<p>{escape(note)}</p>" for note in notes)
 
 
-def format_result_html(result: Result) -> str:
+def format_result_html(result: Tabulated) -> str:
     """Return the numbers of a result and its reasons, for a notebook."""
     title = " / ".join(filter(None, [result.origin.name, result.unit]))
     rows = [[f"{np.size(result.mean)} numbers", "", "", ""]]

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from ..analysis.transitions import Transition, report_of_transitions, transitions_of
-from ..averages.result import rounded
+from ..averages.result_rows import rounded
 from ..base.text_table import aligned
 from ..errors import QuorumError
 from ..figures import save

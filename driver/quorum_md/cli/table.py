@@ -10,8 +10,8 @@ import numpy as np
 from ..analysis.section_list import Section
 from ..analysis.sections import describe_members, notes_on
 from ..averages.explain import second_order
-from ..averages.result import is_bound, rounded
-from ..averages.result_rows import format_rows, name_rows
+from ..averages.result import is_bound
+from ..averages.result_rows import format_rows, name_rows, rounded
 from ..averages.reweighting import Reweighted
 from ..averages.verdict import severity
 from ..base.arrays import Array

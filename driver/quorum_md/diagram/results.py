@@ -8,7 +8,8 @@ from typing import Any
 
 import numpy as np
 
-from ..averages.result import PlainResult, rounded
+from ..averages.result import PlainResult
+from ..averages.result_rows import rounded
 from ..base.arrays import Array
 from ..base.reasons import take_sentences
 from ..migrations.pickles import Restorable

@@ -11,7 +11,8 @@ import numpy as np
 
 from ..averages.expansion import frame_influence
 from ..averages.fluctuations import values_in_frames
-from ..averages.result import is_bound, rounded
+from ..averages.result import is_bound
+from ..averages.result_rows import rounded
 from ..averages.reweighting import Reweighted, with_mean
 from ..averages.verdict import EFFECTIVE_DOUBTFUL
 from ..base.arrays import Array, Integers

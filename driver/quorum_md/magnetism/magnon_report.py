@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from ..averages.result import Result, rounded
+from ..averages.result import Result
+from ..averages.result_rows import rounded
 from ..base.arrays import Array
 from ..base.text_table import aligned
 from ..figures import COLUMN_IN, DARK, GREY, PAGE_IN, legend, new_figure, style

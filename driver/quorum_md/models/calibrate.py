@@ -13,7 +13,7 @@ import numpy as np
 from ase import Atoms
 
 from ..averages import reliability
-from ..averages.result import rounded
+from ..averages.result_rows import rounded
 from ..base.arrays import Array
 from ..base.model_notes import FIT_KEY
 from ..base.outputs import CalibratedFile, ModelFile

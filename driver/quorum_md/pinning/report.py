@@ -15,7 +15,7 @@ import numpy as np
 from ..averages.free_energy_output import describe_members, for_json, members_for_json
 from ..averages.melting import MeltingPoint
 from ..averages.members import read_calibration
-from ..averages.result import rounded
+from ..averages.result_rows import rounded
 from ..base.checks import expect
 from ..base.model_notes import notes_on_tuning
 from ..base.reasons import doubted, reasons_for_json

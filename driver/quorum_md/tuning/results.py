@@ -7,7 +7,7 @@ from typing import Any
 
 from ..analysis.reports import as_json
 from ..averages import Result
-from ..averages.result import rounded
+from ..averages.result_rows import rounded
 from ..base.text_table import aligned
 from ..migrations.pickles import Restorable
 

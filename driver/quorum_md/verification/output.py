@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from ..averages.result import is_bound, rounded
-from ..averages.result_rows import name_rows
+from ..averages.result import is_bound
+from ..averages.result_rows import name_rows, rounded
 from ..base.text_table import aligned
 from ..base.unit_symbols import split_per
 from ..diagram import TieLine, Transition

@@ -5,8 +5,8 @@ from typing import Any
 
 import numpy as np
 
-from ...averages.result import Result, rounded
-from ...averages.result_rows import format_numbers, name_rows
+from ...averages.result import Result
+from ...averages.result_rows import format_numbers, name_rows, rounded
 from .content import Row, Table
 
 Titled = tuple[str, Result]

@@ -8,7 +8,7 @@ import numpy as np
 
 from ...averages.distance import describe_distances
 from ...averages.members import compute_interval_factor, describe_interval, interval_for_json
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...base.arrays import Array
 from ..equilibria import Equilibria
 from ..free_energy import FreeEnergy

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ..common.loop import model_of
 from .state import ENDED, DiagramRounds
 from .verified import VerifiedDiagram

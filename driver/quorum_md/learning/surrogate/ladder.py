@@ -277,8 +277,8 @@ def _summarise(trials: Sequence[Trial]) -> tuple[float, float]:
     """Return the acceptance and the scatter in kT of the worse half of the states."""
     n_worse = math.ceil(len(trials) / 2)
     gaps_kT = (np.array(trial.gaps_kT) for trial in trials)
-    finite = [x[np.isfinite(x)] for x in gaps_kT]
-    variances = np.array([x.var(ddof=1) if len(x) > 1 else _LOST_KT**2 for x in finite])
+    finite = [gaps[np.isfinite(gaps)] for gaps in gaps_kT]
+    variances = np.array([gaps.var(ddof=1) if len(gaps) > 1 else _LOST_KT**2 for gaps in finite])
     worse = np.argsort(-variances, kind="stable")[:n_worse]
     acceptance = np.mean([np.mean(trials[s].chances) for s in worse])
     return float(acceptance), math.sqrt(variances[worse].mean())

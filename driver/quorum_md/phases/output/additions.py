@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...base.arrays import Array
 from ...diagram import Transition
 from ...diagram.nuclei import NUCLEI

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...diagram.boundaries.rivals import OTHER_CRYSTALS, find_rivals
 from ...diagram.boundaries.transitions import evaluate_where_known
 from ...diagram.equilibria import Equilibria

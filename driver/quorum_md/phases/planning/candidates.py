@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...base.arrays import Array
 from ...base.reasons import Kind
 from ...diagram.boundaries.continuation import continue_phase, mark_replaced

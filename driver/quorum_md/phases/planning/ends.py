@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...base.reasons import Kind
 from ...diagram.boundaries.continuation import continue_phase
 from ...diagram.combination import LinearCombination

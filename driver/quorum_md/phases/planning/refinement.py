@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ...averages.result import rounded
+from ...averages.result_rows import rounded
 from ...base.arrays import Array
 from ...diagram.domain import HELD
 from ..fit.fitted_diagram import FittedDiagram
