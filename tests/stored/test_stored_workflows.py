@@ -322,6 +322,8 @@ def undo_corrections(monkeypatch):
 def analyse_as_released(archive, monkeypatch):
     """Undo the corrections that came after the release of an archive."""
     release = archive.parents[1].name
+    for constant in ("_IMAGES_KT", "_IMAGES_PART"):  # the error of a vacancy lacked its images
+        monkeypatch.setattr(f"quorum_md.diagram.vacancy.{constant}", 0.0)
     if release not in ("0.7.0", "3fce7431"):
         analyse_as_0_6_0(monkeypatch)
     if release == "0.5.0":
@@ -376,6 +378,16 @@ def test_stored_runs_get_the_constant_of_the_fluid_and_the_phonons(name, tmp_pat
         else:
             assert before.estimate_size_error_kT() < error_kT
             assert shifts_kT.all() and np.abs(shifts_kT).max() < 2 * error_kT
+
+
+def test_a_stored_vacancy_gets_its_images_in_its_error(tmp_path, monkeypatch):
+    archive = Path(__file__).parent / "0.3.0/workflows/phases_vacancy.tar.xz"
+    monkeypatch.chdir(unpacked(archive, tmp_path))
+    name = f"{PHASES[0]}: 0: /vacancies/fcc/free_energy"
+    before = json.loads(archive.with_name("phases_vacancy.json").read_text())["opened"][name]
+    now = results_of(PHASES[0])[name]
+    assert now["mean"] == pytest.approx(before["mean"], abs=before["sampling_error"][0])
+    assert 2 < np.divide(now["sampling_error"], before["sampling_error"]) < 4
 
 
 def test_a_molecular_melt_has_the_bias_of_its_switches_in_its_error(tmp_path, monkeypatch):
