@@ -15,7 +15,7 @@ from lammps_tools import environment
 ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.slow
 # at the end of a row with an error; a round of `learn` without a result has none
-VERDICT = re.compile(r"\d\.\d.*(?:  |, )(ok|doubtful|invalid)$", re.M)
+VERDICT = re.compile(r"\d(?:\.\d| +– ).*(?:  |, )(ok|doubtful|invalid)$", re.M)
 ALLOY = """units metal
 lattice bcc 3.24
 region box block 0 3 0 3 0 3
