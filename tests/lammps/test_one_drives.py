@@ -20,6 +20,7 @@ from quorum_md import phases
 from quorum_md.analysis import load_runs
 from quorum_md.cli import main
 from quorum_md.diagram.free_energy import compute_momentum_term_eV
+from quorum_md.diagram.vacancy import estimate_images_eV
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
 from quorum_md.lammps.potential import PotentialTable, of_model
@@ -322,7 +323,9 @@ def test_a_vacancy_is_centred(tmp_path):
     *members_eV, exact_eV = (
         x * harmonic_crystal.vacancy_eV(40 / x, 0) for x in (*FACTORS, FACTORS.mean())
     )
-    assert abs(found.mean - exact_eV) < 3 * found.sampling_error < 0.003
+    # the exact answer is that of this box, and so needs no allowance for the vacancy's images
+    error_eV = np.sqrt(found.sampling_error**2 - estimate_images_eV(found.mean, 40, 32) ** 2)
+    assert abs(found.mean - exact_eV) < 3 * error_eV < 0.003
     assert found.members == pytest.approx(members_eV, abs=0.003)
 
 
