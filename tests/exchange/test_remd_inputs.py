@@ -122,11 +122,17 @@ def test_the_template_is_fit_for_exchanges_without_its_swaps(folder):
 
 
 @pytest.mark.slow
-def test_the_examples_are_fit_for_exchanges():
+def test_the_examples_are_fit_for_exchanges(tmp_path):
     paths = [x for x in INPUTS.parent.glob("examples/**/*.toml") if "[exchange]" in x.read_text()]
     paths = [x for x in paths if "$here" not in x.read_text()]  # a program fills these in
     assert len(paths) > 10
     for path in paths:
+        if path.parent.name == "26-order-by-sevennet":  # a pair potential stands in for SevenNet
+            path = shutil.copytree(path.parent, tmp_path / "copy") / path.name
+            path.with_name("members.py").write_text(
+                "from ase.calculators.lj import LennardJones\n"
+                "members = [LennardJones(sigma=2.6, epsilon=0.5, rc=5, smooth=True)]\n"
+            )
         words = [sys.executable, "-m", "quorum_md.cli", "remd", str(path), "--check"]
         done = forked.run(words, env=environment(), capture_output=True, text=True)
         assert "fit for exchanges" in done.stdout, (path, done.stderr)
