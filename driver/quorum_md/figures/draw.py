@@ -204,6 +204,7 @@ def _draw_named_lines(ax: Axes, data: Averages, panel: int, against: str) -> Non
         ax.axhline(0, color=DARK, lw=0.6, ls=":", zorder=0)
     ax.set(xlabel=_AXIS_LABELS.get(against, against), title=data.titles[panel])
     ax.margins(x=0.06)
+    ax.locator_params(axis="y", nbins=6)  # else the layout changes the labels that it has measured
 
 
 def _is_comparison(data: Averages) -> bool:
