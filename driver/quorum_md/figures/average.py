@@ -158,7 +158,7 @@ def _numbers(result: Reweighted) -> tuple[Array, ...]:
 
 
 class _Shares(NamedTuple):
-    """What the frames add to one number, to first order. Each run is cut into S stretches."""
+    """The contributions of frames to one number, to first order; each run has S stretches."""
 
     of_frames: Array  # (n,) spread over the members of what a frame adds
     weights: Array  # (S,) of each stretch, summed over the runs
