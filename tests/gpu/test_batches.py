@@ -1,6 +1,7 @@
 """One process evaluates a model for a whole job. QUORUM_BATCHES=on does so on a CPU."""
 
 import os
+import runpy
 import signal
 import subprocess
 import time
@@ -21,6 +22,11 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
+from quorum_md.models.dft.code import Code
+from quorum_md.models.dft.in_process import InProcessLabeller
+from quorum_md.models.dft.labeller import Labeller
+from quorum_md.models.dft.reference import Reference
+from quorum_md.models.dft.store import Store
 from quorum_md.models.load import load_quietly
 from quorum_md.models.mace_batches import MaceBatches
 from quorum_md.models.serving.client import ServedModel, load_shared
@@ -315,3 +321,60 @@ def test_an_unknown_choice_of_batches_starts_no_run(tmp_path, monkeypatch, capsy
     monkeypatch.setenv("QUORUM_BATCHES", "yes")
     assert main(["remd", str(write_ladder(tmp_path, PAIR, 2, 1) / "run.toml")]) == 2
     assert "QUORUM_BATCHES: got" in capsys.readouterr().err
+
+
+LABELS = """from members import members
+def calculator(atoms):
+    return members[0]
+"""
+
+
+@pytest.mark.parametrize("is_in_process", [False, True])
+def test_labels_are_computed_in_batches_and_a_fault_stays_with_its_structure(job, is_in_process):
+    write_members(job, 0)
+    (job / "members.py").write_text(
+        (job / "members.py").read_text().replace("calls", f"{job}/calls")
+    )
+    (job / "dft.py").write_text(LABELS)
+    members = runpy.run_path("members.py")["members"]
+    if is_in_process:
+        labeller = InProcessLabeller(Reference(calculator=members[0]))
+    else:
+        labeller = Labeller(
+            Reference(Code(job, calculator="dft.py:calculator", reuse_process=True)),
+            Store(job / "learn"),
+        )
+    structures = [rattled("Au" if k == 21 else "Cu", k) for k in range(24)]
+    for step, atoms in enumerate(structures):
+        atoms.info["step"] = step
+    results = labeller.label(structures[:16])
+    assert read_calls(job)[1].sum() == 16 and len(read_calls(job)[1]) == 1
+    with warnings.catch_warnings(action="ignore"):
+        results += labeller.label(structures[16:])
+    del structures[21]
+    for atoms, result in zip(structures, results, strict=True):
+        exact = members[0].compute(atoms)
+        assert result.get_potential_energy() == pytest.approx(exact["energy"], abs=1e-6)
+        np.testing.assert_allclose(result.get_forces(), exact["forces"], atol=1e-6)
+        np.testing.assert_allclose(result.get_stress(voigt=False), exact["stress"], atol=1e-6)
+
+
+@pytest.mark.parametrize("device", ["cpu", pytest.param("cuda", marks=pytest.mark.gpu)])
+def test_labels_of_a_metatomic_calculator_in_one_call(job, monkeypatch, device):
+    from metatomic_ase import MetatomicCalculator
+
+    from toy_models import LennardJones, export
+
+    if device == "cuda" and not has_gpu():
+        pytest.skip("this machine has no GPU")
+    model = export(LennardJones(2.3, 0.3, 4.0, [0.99, 1.01]), job / "lj.pt", [28, 29], 4.0)
+    calculator = MetatomicCalculator(model, device=device)
+    structures = [rattled("Cu", k) for k in range(5)]
+    with monkeypatch.context() as patch:
+        patch.setattr(calculator, "calculate", None)
+        results = InProcessLabeller(Reference(calculator=calculator)).label(structures)
+    for atoms, result in zip(structures, results, strict=True):
+        atoms.calc = calculator
+        assert result.get_potential_energy() == pytest.approx(atoms.get_potential_energy())
+        np.testing.assert_allclose(result.get_forces(), atoms.get_forces(), atol=1e-5)
+        np.testing.assert_allclose(result.get_stress(), atoms.get_stress(), atol=1e-6)

@@ -33,10 +33,20 @@ from .frozen import Frozen, JoinedFrozen, near_rows
 from .known_files import remember, say_first_use
 from .mace_batches import MaceBatches, can_batch
 from .member_files import CalculatorResults, results_of
+from .metatomic_batches import MetatomicBatches
 from .potential import Evaluation, Potential, WeightedBaseline
 from .processor_time import add_delegated
 
 _LARGE_REFERENCE_EV = 50.0  # beyond any cohesive energy, so that it has core electrons
+
+
+def find_batches(calculator: Any) -> Any:
+    """Return the object whose `calculate_many` gives a calculator's results; None if none does."""
+    if can_batch(calculator):
+        return MaceBatches(calculator)
+    if MetatomicBatches.serves(calculator):
+        return MetatomicBatches(calculator)
+    return calculator if hasattr(calculator, "calculate_many") else None
 
 
 class AsePotential(Potential):
@@ -52,7 +62,7 @@ class AsePotential(Potential):
 
     def __init__(self, calculator: Any):
         self.calculator_ = calculator
-        self._source = MaceBatches(calculator) if can_batch(calculator) else calculator
+        self._source = find_batches(calculator) or calculator
         self.name, offered, self.n_members = member_files.facts_of(calculator)
         self.has_virial = "stress" in offered
         self._suffix = "_comm" if self.n_members > 1 else ""

@@ -3,13 +3,15 @@
 `calculator` is a function of the atoms that returns an ASE calculator. The process ends with 1, and
 a sentence, if there is no result, or none that has converged.
 
-The Python of a DFT code may have nothing but ASE, so this imports nothing else.
+The Python of a DFT code may have nothing but ASE, so this needs nothing else.
 """
 
 import importlib.util
 import os
 import sys
+from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,7 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
 SERVE = "--serve"  # in place of IN OUT: calculate in each folder that the standard input names
+SERVE_AHEAD = "--serve-ahead"  # likewise, by the only process: it may compute waiting folders too
 INPUTS = "--inputs"  # likewise, but only write the input files of the code
 
 
@@ -85,8 +88,8 @@ def main(place: str, source: str = "", target: str = "") -> None:
 
     Without files, the function is only loaded.
     """
-    if source == SERVE:
-        _serve(place)
+    if source in (SERVE, SERVE_AHEAD):
+        _serve(place, source == SERVE_AHEAD)
         return
     function = load(place)
     if source == INPUTS:
@@ -97,12 +100,13 @@ def main(place: str, source: str = "", target: str = "") -> None:
         _calculate_file(function, source, target)
 
 
-def _serve(place: str) -> None:
+def _serve(place: str, looks_ahead: bool) -> None:
     """Calculate in one folder after another, with the function loaded once; end at a failure.
 
     The standard input has the folders, each ended by a zero byte. One byte answers each result.
     """
-    asked, answers, function = os.dup(0), os.dup(1), None
+    asked, answers = os.dup(0), os.dup(1)
+    function = ahead = None
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     while folder := b"".join(iter(lambda: os.read(asked, 1).strip(b"\0"), b"")):
         os.chdir(folder)
@@ -110,10 +114,26 @@ def _serve(place: str) -> None:
             os.dup2(printed.fileno(), 1)
             os.dup2(printed.fileno(), 2)
         function = function or load(place)
-        _calculate_file(function, "input.extxyz", "unfinished.extxyz")
+        atoms = ase.io.read("input.extxyz")
+        calculator = _calculator_for(atoms, function)
+        labelled = None
+        if looks_ahead and ("torch" in sys.modules or hasattr(calculator, "calculate_many")):
+            from quorum_md.models.dft.batches import LabelsAhead
+
+            ahead = ahead or LabelsAhead(partial(_calculator_for, function=function))
+            key = Path("input.extxyz").read_bytes()
+            labelled = ahead.label(key, atoms, calculator, _read_waiting())
+        ase.io.write("unfinished.extxyz", labelled or calculate(atoms, calculator), format="extxyz")
         sys.stdout.flush()
         sys.stderr.flush()
         os.write(answers, b".")
+
+
+def _read_waiting() -> Iterator[tuple[bytes, Atoms]]:
+    """Yield the inputs in the folders beside this one that have not begun, with their bytes."""
+    paths = (x for x in Path("..").glob("*/input.extxyz") if not x.with_name("output.txt").exists())
+    for path in sorted(paths, key=os.path.getmtime):
+        yield path.read_bytes(), ase.io.read(path)
 
 
 def _calculate_file(function: Any, source: str, target: str) -> None:

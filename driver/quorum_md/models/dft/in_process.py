@@ -5,11 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from ase import Atoms
 
 from ...errors import progress, warn
 from ...structures.dft_outputs import check_calculation
+from .batches import LabelsAhead
 from .calculate import calculate
 from .electrons import record_output
 from .inputs import name_of
@@ -31,19 +33,27 @@ class InProcessLabeller:
     def label(self, structures: Sequence[Atoms]) -> list[Atoms]:
         """Return the results that succeed; raises the calculator's error if too many fail."""
         results = []
+        ahead = LabelsAhead(self._find_calculator)
         with progress(len(structures), "DFT", "structures") as bar:
-            for atoms in structures:
-                if (result := self._calculate(atoms.copy())) is not None:
+            for k, atoms in enumerate(structures):
+                own = atoms.copy()
+                calculator = self._find_calculator(own)
+                waiting = ((n, structures[n].copy()) for n in range(k + 1, len(structures)))
+                self._n_done += 1
+                result = ahead.label(k, own, calculator, waiting) or self._calculate(
+                    own, calculator
+                )
+                if result is not None:
                     result.info[NAME] = name_of(atoms)
                     results.append(result)
                 bar.update()
         return results
 
-    def _calculate(self, atoms: Atoms) -> Atoms | None:
-        source = self.source
-        calculator = source if hasattr(source, "get_potential_energy") else source(atoms)
+    def _find_calculator(self, atoms: Atoms) -> Any:
+        return self.source if hasattr(self.source, "get_potential_energy") else self.source(atoms)
+
+    def _calculate(self, atoms: Atoms, calculator: Any) -> Atoms | None:
         start_s = time.time() - _TICK_S
-        self._n_done += 1
         try:
             result = calculate(atoms, calculator)
             files = Path(getattr(calculator, "directory", ".")).glob("*")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import subprocess
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Sequence
@@ -12,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ...base.programs import ProcessGroup, n_cores
-from .calculate import SERVE
+from .calculate import SERVE, SERVE_AHEAD
 
 _LOOK_S = 0.1
 
@@ -23,7 +24,10 @@ class Workers:
     def __init__(self, loader: Sequence[str], n_parallel: int = 1) -> None:
         # else each of several processes would take a thread for every core
         self._threads = str(max(n_cores() // n_parallel, 1)) if n_parallel > 1 else ""
-        self._words, self._lock = [*loader, SERVE], threading.Lock()
+        # batches need this package, which another Python may lack
+        is_alone = n_parallel == 1 and loader[0] == sys.executable
+        self._words = [*loader, SERVE_AHEAD if is_alone else SERVE]
+        self._lock = threading.Lock()
         self._idle: list[tuple[str, ProcessGroup]] = []  # with the settings that each has loaded
         weakref.finalize(self, _end_all, self._idle)
 
