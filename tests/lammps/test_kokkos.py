@@ -15,7 +15,6 @@ from quorum_md.phases import analyse
 from quorum_md.units import BOLTZMANN_EV_K
 from remd_tools import CUNI, THERMOSTATS, box, remd, rows, write_run
 
-KOKKOS = ["-k", "on", "-sf", "kk"]
 GAS_K = [600, 620]
 SOLUTION = """[potential]
 script = "in.eam"
@@ -38,9 +37,12 @@ DYNAMICS = {
 
 @pytest.fixture
 def kokkos():
+    """The arguments that switch KOKKOS on, with a GPU if it was built for one."""
     with lammps(cmdargs=["-log", "none", "-screen", "none"]) as instance:
         if not instance.has_package("KOKKOS"):
             pytest.skip("this LAMMPS has no KOKKOS")
+        is_for_gpus = "cuda" in instance.accelerator_config["KOKKOS"]["api"]
+    return ["-k", "on", *(["g", "1"] if is_for_gpus else []), "-sf", "kk"]
 
 
 @pytest.fixture
@@ -113,18 +115,16 @@ def test_the_free_energy_of_a_solution(kind, request, tmp_path):
     if kind == "kokkos":
         request.getfixturevalue(kind)
     plain_eV, error_eV = compute_solution(tmp_path / "plain")
-    request.getfixturevalue(kind)
-    found_eV, own_eV = compute_solution(tmp_path / kind, KOKKOS if kind == "kokkos" else ())
+    found_eV, own_eV = compute_solution(tmp_path / kind, request.getfixturevalue(kind) or ())
     assert abs(found_eV - plain_eV) < 3 * np.hypot(error_eV, own_eV) < 0.005
 
 
-@pytest.mark.usefixtures("kokkos")
 @pytest.mark.parametrize(("dynamics", "n_ranks"), [("nvt", 1), ("npt", 2)])
-def test_an_exchange_has_the_same_energies_and_decisions(dynamics, n_ranks, tmp_path):
+def test_an_exchange_has_the_same_energies_and_decisions(dynamics, n_ranks, kokkos, tmp_path):
     script = f"{CUNI}\ntimestep 0.002\n{DYNAMICS[dynamics]}\n"
     states = {"pressure_GPa": 1.0} if dynamics == "npt" else {}
     journals = []
-    for name, arguments in ("plain", []), ("kokkos", KOKKOS):
+    for name, arguments in ("plain", []), ("kokkos", kokkos):
         table = {"arguments": arguments, "ranks_per_replica": n_ranks}
         remd(write_run(tmp_path / name, box(), script, lammps=table, states=states), n_ranks)
         journals.append(rows(tmp_path / name))
@@ -135,19 +135,17 @@ def test_an_exchange_has_the_same_energies_and_decisions(dynamics, n_ranks, tmp_
     np.testing.assert_allclose(accelerated["energy_eV"], plain["energy_eV"], rtol=0, atol=2e-3)
 
 
-@pytest.mark.usefixtures("kokkos")
-def test_the_noise_of_its_own_thermostat_keeps_the_temperatures(tmp_path):
-    remd(write_gas(tmp_path, lammps={"arguments": KOKKOS}), 1)
+def test_the_noise_of_its_own_thermostat_keeps_the_temperatures(kokkos, tmp_path):
+    remd(write_gas(tmp_path, lammps={"arguments": kokkos}), 1)
     assert_keeps_temperatures(tmp_path)
 
 
-@pytest.mark.usefixtures("kokkos")
-def test_pinning_has_the_same_crystal_and_holds_its_bias(tmp_path):
+def test_pinning_has_the_same_crystal_and_holds_its_bias(kokkos, tmp_path):
     steps = dict.fromkeys(("equilibration_steps", "bulk_equilibration_steps", "melt_steps"), 150)
     run = {"thermostat": "nose-hoover", "bulk_steps": 200, "block_steps": 100, **steps}
     run |= {"melt_K": 300.0, "attempts": 1}
     crystals = []
-    for name, arguments in ("plain", []), ("kokkos", KOKKOS):
+    for name, arguments in ("plain", []), ("kokkos", kokkos):
         tables = {"potential": {"arguments": arguments}, "state": {"temperatures_K": [100.0]}}
         folder = pin_tools.write_run(tmp_path / name, run=run, **tables)
         pin_tools.pin(folder, "run", "run.toml")
