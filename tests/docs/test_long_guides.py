@@ -5,9 +5,12 @@ tests/verification/test_verify_examples.py replays the guide to phases from DFT.
 
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 from test_guides import ROOT, find_block, run_shell
+
+import lammps
 
 pytestmark = pytest.mark.slow
 VERDICT = re.compile(r"\d.*(?:  |, )(ok|doubtful|invalid)(?: \(.+\)| for a box.*)?$", re.M)
@@ -70,9 +73,9 @@ def test_a_tuned_committee(tmp_path):
 
 def test_a_surrogate(tmp_path):
     (tmp_path / "phases.toml").write_text(find_block("docs/how-to/surrogate.md", "Ta06A"))
-    script = """cp "$(python -c 'import lammps; print(lammps.__path__[0])')"/share/lammps/potentials/Ta06A.* .
-echo include Ta06A.snap > in.potential
-quorum phases phases.toml"""
+    for path in Path(lammps.__file__).parent.glob("share/lammps/potentials/Ta06A.*"):
+        shutil.copy(path, tmp_path)
+    script = "echo include Ta06A.snap > in.potential\nquorum phases phases.toml"
     assert_ok_as_printed("surrogate", "bcc → melt", script, tmp_path)
 
 
@@ -116,7 +119,7 @@ pair_coeff 1 1 0.0104 3.4
 pair_modify shift yes
 velocity all create 50 1
 timestep 0.01
-fix move all nph iso 0 0 5
+fix move all nph iso 0 0 5 ptemp 50
 fix bath all langevin 50 50 1 1 zero yes
 thermo_style custom step temp pe vol press
 thermo 100

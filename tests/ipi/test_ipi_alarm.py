@@ -85,6 +85,21 @@ def test_a_client_tells_i_pi(folder, outside):
     assert (folder / "outside-101.extxyz").exists() == (outside == "stop")
 
 
+def test_a_client_of_plain_i_pi_leaves_its_finding_with_its_model(folder):
+    address = f"alarm{os.getpid()}plain"
+    field = f"<ffsocket name='ff' mode='unix'> <address> {address} </address> </ffsocket>"
+    model = "<trajectory filename='model' stride='10' extra_type='quorum_model'>extras</trajectory>"
+    text = simulation(force_field=field, systems=system(), steps=150, stride=5, outputs=model)
+    (folder / "input.xml").write_text(text)
+    server = start(folder, "i-pi", "input.xml")
+    words = "--model", "nbmotaw", "--template", "start.xyz", "--unix", address
+    assert finish(start(folder, "quorum", "client", *words))[0] == finish(server, 20)[0] == 0
+    assert stretches(folder) == [(100, 151)]
+    result = load_run(None, input_path=folder / "input.xml", discard=0).reweight("potential")
+    assert result.verdict == "invalid" and "other_potential" not in result.reason_kinds
+    assert re.findall(LEFT, "".join(result.reasons)) == ["100"]
+
+
 def test_a_client_does_not_look_at_the_trials_of_swaps(folder):
     model, rng = IpiModel("nbmotaw", str(folder / "start.xyz")), np.random.default_rng(0)
     cell, positions = ATOMS.cell.array.T / BOHR_A, ATOMS.positions / BOHR_A

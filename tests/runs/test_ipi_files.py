@@ -18,7 +18,8 @@ from ipi_like import (
     write_run,
 )
 from quorum_md.averages import heat_capacity
-from quorum_md.base.tables import energy_unit_eV, match_steps
+from quorum_md.base.join import Rows, join_rows
+from quorum_md.base.tables import energy_unit_eV
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.ipi.outputs import read_committee, read_properties
@@ -101,7 +102,7 @@ def test_restart_replaces_the_abandoned_branch(tmp_path):
     )
     table, (at, members_eV) = read_properties(out), read_committee(committee)
     steps = table.column("step").values.astype(int)
-    rows, frames = match_steps(("out", steps), ("committee", at))
+    rows, frames = join_rows(Rows.at("out", steps), Rows.at("committee", at))
     assert steps[rows].tolist() == list(range(0, 151, 10))
     expected = np.where(steps[rows] <= 60, RUN["potential"][:160:10], other["potential"][:160:10])
     found = table.column("potential").values[rows]

@@ -10,8 +10,8 @@ from ase.io import write
 
 import lammps_like as like
 from quorum_md import QuorumError, average, load_runs
+from quorum_md.base.join import Rows, convert_times, join_rows
 from quorum_md.cli import main
-from quorum_md.runs.join import Rows, convert_times, pair_counted
 from quorum_md.units import HARTREE_EV, thermal_energy_eV
 
 KT_EV, N_ATOMS, N_ROWS, STRIDE = thermal_energy_eV(300), 8, 2401, 10
@@ -119,14 +119,14 @@ def test_two_plain_tables_are_a_run(log):
 
 
 def test_rows_without_steps_are_paired_only_if_their_ends_meet():
-    first, second = pair_counted(Rows("a", 4), Rows("b", 10))
+    first, second = join_rows(Rows("a", 4), Rows("b", 10))
     assert first.tolist() == [0, 1, 2, 3] and second.tolist() == [0, 3, 6, 9]
-    assert pair_counted(Rows("a", 4), Rows("b", 8), ratio=3)[1].tolist() == [0, 3, 6]
+    assert join_rows(Rows("a", 4), Rows("b", 8), ratio=3)[1].tolist() == [0, 3, 6]
     with pytest.raises(QuorumError, match="b: has 8 rows, but a has 4"):
-        pair_counted(Rows("a", 4), Rows("b", 8))
+        join_rows(Rows("a", 4), Rows("b", 8))
 
 
 def test_times_between_steps_are_refused():
     assert convert_times("a", np.array([0.0, 20.0]), 2.0).tolist() == [0, 10]
-    with pytest.raises(QuorumError, match="no multiples of the time step"):
+    with pytest.raises(QuorumError, match="not a multiple of the time step"):
         convert_times("a", np.array([0.0, 21.0]), 2.0)

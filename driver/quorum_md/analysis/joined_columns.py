@@ -10,11 +10,12 @@ from pathlib import Path
 import numpy as np
 
 from ..base.electric import names_model
+from ..base.join import Rows
 from ..base.tables import Column
 from ..errors import QuorumError
 from ..observables import RECIPES
 from ..runs.colvar import last_rows
-from ..runs.join import Rows, add_column
+from ..runs.join import add_column
 from ..runs.other_files import join_column
 from ..runs.read import kind_of
 from ..runs.run import Run

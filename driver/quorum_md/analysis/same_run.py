@@ -12,7 +12,8 @@ import numpy as np
 
 from ..base.arrays import Array, Integers
 from ..base.files import sha256_of
-from ..base.tables import in_order, match_steps, number
+from ..base.join import Rows, join_rows
+from ..base.tables import in_order, number
 from ..errors import QuorumError
 from ..observables import Series, Trajectory
 from ..runs.conditions import Trait
@@ -57,7 +58,7 @@ def check_same_run(
         raise QuorumError(f"{where}, with {n_atoms} atoms, not {run.n_atoms}; {_CURE}")
     has_volume = run.table.has(run.roles.volume)
     if volumes is not None and (has_volume or run.constant_volume):
-        rows, frames = match_steps(("", run.steps), ("", volumes.steps), least=0)
+        rows, frames = join_rows(Rows.at("", run.steps), Rows.at("", volumes.steps), least=0)
         theirs = volumes.values[frames]
         ours = volumes_A3(run)[rows] if has_volume else np.full(len(rows), np.median(theirs))
         deviations, allowed = np.abs(ours - theirs), _rounding(ours)
@@ -77,7 +78,7 @@ def check_same_run(
     ):
         if (sample := energies(trajectory, run)) is None:
             continue
-        rows, frames = match_steps(("", run.steps), ("", sample[0]), least=0)
+        rows, frames = join_rows(Rows.at("", run.steps), Rows.at("", sample[0]), least=0)
         ours_eV, theirs_eV = run.energies_eV[rows], sample[1][frames]
         if len(rows) > 2 and _is_another(ours_eV, theirs_eV, run.kT_eV):
             raise QuorumError(

@@ -325,7 +325,7 @@ def _add_missing_evidence(run: Run, name: str, series: Series, first: Frames) ->
     if recipe in _WITH_MASSES and run.masses and "masses" not in first.per_atom:
         if command := run.masses().hidden_by:
             fact = f"the masses of `{command}` cannot be read, and may not be the natural ones"
-            advice = "add the column `mass` to the dump, or put the restart file beside the log"
+            advice = "add the column `mass` to the dump, or put the file it reads beside the log"
             notes += (Reason(Kind.WRONG_POSITIONS, fact, advice),)
     return replace(series, notes=notes)
 

@@ -8,7 +8,6 @@ from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import reduce
 
 import numpy as np
 from numpy.typing import NDArray
@@ -154,24 +153,6 @@ def taken(values: Array, rows: NDArray[np.bool_] | NDArray[np.integer]) -> Array
     """``values[rows]``, but no copy where these are all rows in order."""
     every = np.arange(len(values))
     return values if np.array_equal(every[rows], every) else values[rows]
-
-
-def match_steps(*series: tuple[str, Integers], least: int = 2) -> list[NDArray[np.intp]]:
-    """Row indices (m,) of each series at the m steps that all share, in the order of the steps.
-
-    A series is a name, for messages, and its steps (n,), in any order. Raises `QuorumError` if they
-    share fewer than `least`.
-    """
-    known = [np.unique(steps, return_index=True) for _, steps in series]
-    shared = reduce(np.intersect1d, [steps for steps, _ in known])
-    if len(shared) < least:
-        firsts = [", ".join([*map(str, steps[:3]), "…"][: len(steps)]) for _, steps in series]
-        ranges = [f"{x[0]} (steps {k or 'none'})" for x, k in zip(series, firsts, strict=True)]
-        raise QuorumError(
-            f"{' and '.join(ranges)} have {len(shared)} step(s) in common, expected at least "
-            f"{least}; give files of one run, with strides that share steps"
-        )
-    return [rows[np.isin(steps, shared)] for steps, rows in known]
 
 
 # --- Rows of text files ---------------------------------------------------------------------------

@@ -30,7 +30,7 @@ from ..models.potential import check_cell
 from ..models.serving.client import load_shared
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
-from ..runs.ipi.clients import MODEL_KEY, name_model
+from ..runs.ipi.clients import MODEL_KEY, mark_outside, name_model
 from ..structures.read import read_as_written
 from ..units import BOHR_A, HARTREE_EV
 
@@ -327,7 +327,9 @@ class IpiModel(IpiStructures):
         self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
         self._history, self._places = History(), Places(_N_PLACES)
         self._n_served, self._next_look = 0, LOOK_EVERY
-        self._model_field = f'"{MODEL_KEY}": {json.dumps(self._name_model())}'
+        self._last_finding = ""  # of the latest look
+        self._model_name = self._name_model()
+        self._model_field = f'"{MODEL_KEY}": {json.dumps(self._model_name)}'
 
     def _name_model(self) -> str:
         """Return words that are equal for two clients only if these give the same energies."""
@@ -386,6 +388,9 @@ class IpiModel(IpiStructures):
         for k, (energy, forces, virial, extras) in enumerate(replies):
             finding = self.alarm and self._finding(self._batch[k], self._predictions[k])
             said = json.dumps(finding) if finding else '""'
+            if self._last_finding:  # plain i-PI writes the model, but only at some steps
+                marked = mark_outside(self._model_name, self._last_finding)
+                extras = extras.replace(self._model_field, f'"{MODEL_KEY}": {json.dumps(marked)}')
             replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {said}}}'
         return replies
 
@@ -400,7 +405,8 @@ class IpiModel(IpiStructures):
             return ""
         self._next_look = self._n_served + LOOK_EVERY
         look = self.alarm.look(atoms, prediction.atom_member_energies_eV)
-        if not self._history.is_outside(look):
+        self._last_finding = look.finding if self._history.is_outside(look) else ""
+        if not self._last_finding:
             return ""
         try:
             self.alarm.sound(atoms, look, self._n_served, "evaluation")

@@ -28,8 +28,9 @@ import numpy as np
 from ..base.arrays import Array
 from ..base.checks import nearest
 from ..base.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
+from ..base.join import Rows, join_rows
 from ..base.reasons import Problem
-from ..base.tables import PathLike, in_order, match_steps
+from ..base.tables import PathLike, in_order
 from ..base.values import convert, meant, path, unit_of
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
@@ -311,8 +312,8 @@ def compute_many(
         return by_bead[0]
     means = []
     for series in zip(*by_bead, strict=True):
-        named = ((f"{bead.name}: bead {k}", bead.steps) for k, bead in enumerate(series))
-        rows = match_steps(*named, least=1)
+        named = (Rows.at(f"{bead.name}: bead {k}", bead.steps) for k, bead in enumerate(series))
+        rows = join_rows(*named, least=1)
         values = np.mean([bead.values[at] for bead, at in zip(series, rows, strict=True)], axis=0)
         notes = (
             *dict.fromkeys(x for bead in series for x in bead.notes),

@@ -9,8 +9,8 @@ from numpy.typing import ArrayLike, NDArray
 
 from ..base.arrays import Array, Integers
 from ..base.checks import expect
+from ..base.join import Rows, join_rows
 from ..base.reasons import Problem, Sentence, problem_in
-from ..base.tables import match_steps
 from ..errors import QuorumError
 from ..migrations.pickles import Restorable
 from ..neighbours import NeighborList, complete_cells
@@ -79,8 +79,9 @@ class Series(Restorable):
         run_steps = np.asarray(steps, dtype=np.int64)
         if len(np.unique(run_steps)) != len(run_steps):
             raise QuorumError("steps: some are repeated; drop rows that a restart replaced")
-        own_rows, rows = match_steps(
-            (f"{self.name}: the trajectory", self.steps), ("the member energies", run_steps)
+        own_rows, rows = join_rows(
+            Rows.at(f"{self.name}: the trajectory", self.steps),
+            Rows.at("the member energies", run_steps),
         )
         self.check_defined(own_rows)
         return rows, self.values[own_rows]

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from ..base import tables
 from ..base.arrays import Array, Integers
+from ..base.join import Rows, convert_times, join_rows
 from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError, warn
 from ..units import ipi_unit
@@ -80,16 +81,11 @@ def common_rows(
     table: Table, steps: Integers, timestep_fs: float, unit_fs: float
 ) -> list[NDArray[np.intp]]:
     """Indices of the steps that a COLVAR file has, and of its rows at these."""
-    ratio = table.column("time").values * unit_fs / timestep_fs
-    clock = tables.whole_numbers(table.path, "time", np.rint(ratio))
-    if np.abs(ratio - clock).max() > 0.05:
-        raise QuorumError(
-            f"{table.path}: column time is not a multiple of the time step of {timestep_fs:g} fs; "
-            "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
-        )
+    advice = "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
+    clock = convert_times(table.path, table.column("time").values * unit_fs, timestep_fs, advice)
     _refuse_chosen_rows(table.path, clock)
     least = max(2, (min(len(steps), len(clock)) + 1) // 2)
-    return tables.match_steps(("the run", steps), (table.path, clock), least=least)
+    return join_rows(Rows.at("the run", steps), Rows.at(table.path, clock), least=least)
 
 
 def _refuse_chosen_rows(path: str, steps: Integers) -> None:

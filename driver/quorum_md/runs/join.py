@@ -1,7 +1,6 @@
-"""Join the rows of another file with those of a run, by their steps.
+"""Add the members or observables of another file to a run.
 
-The run has the state and the evidence on its ensemble. The other file adds members or observables,
-at its own stride. Its time serves where it has no step, and its order where it has neither.
+The run has the state and the evidence on its ensemble. The other file may have its own stride.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ import numpy as np
 from ..averages.ensemble import reference_energies
 from ..base import tables
 from ..base.arrays import Array, Integers
+from ..base.join import Rows, join_rows
 from ..base.tables import Column, Table
 from ..errors import QuorumError
 from .conditions import Trait
@@ -28,47 +28,6 @@ _LEAST_COVERED = 0.8  # part of a run that another file may span without a note
 _SINGLE_PRECISION = 3e-7
 _OF_MEAN = "--each potential gives the averages of each member"
 _ROUNDING_EV = 1e-6
-
-
-class Rows(NamedTuple):
-    """The steps of the rows of a file."""
-
-    path: str
-    n_rows: int
-    steps: Integers | None = None  # (n,); None if the rows are only counted
-
-
-def convert_times(path: str, times_fs: Array, timestep_fs: float | None) -> Integers:
-    """Return the steps (n,) at some times (n,); raises `QuorumError` if they lie between steps."""
-    if timestep_fs is None:
-        raise QuorumError(f"{path}: has times but no steps; give --timestep in fs")
-    ratios = times_fs / timestep_fs
-    steps = tables.whole_numbers(path, "time", np.rint(ratios))
-    if np.abs(ratios - steps).max() > 0.05:
-        raise QuorumError(
-            f"{path}: its times are no multiples of the time step of {timestep_fs:g} fs; give the "
-            "file of this run, or add the step to it"
-        )
-    return steps
-
-
-def pair_counted(first: Rows, second: Rows, ratio: int | None = None) -> list[Integers]:
-    """Return the rows (m,) of two files without steps that belong together.
-
-    Both begin at the same step. `ratio` is the number of rows of the second for each of the first.
-    Without it, both must end at the same step too.
-    """
-    sizes = first.n_rows, second.n_rows
-    if ratio:
-        rows = np.arange(min(sizes[0], 1 + (sizes[1] - 1) // ratio))
-        return [rows, ratio * rows]
-    if min(sizes) > 1 and not (max(sizes) - 1) % (min(sizes) - 1):
-        return [np.linspace(0, size - 1, min(sizes)).round().astype(np.int64) for size in sizes]
-    raise QuorumError(
-        f"{second.path}: has {sizes[1]} rows, but {first.path} has {sizes[0]}, and no steps pair "
-        "them; name the columns in a first line such as `# step x`, or cut the files to the same "
-        "steps. A last row without a line break is taken for unfinished"
-    )
 
 
 def pair_rows(run: Run, other: Rows) -> list[Integers]:
@@ -85,10 +44,10 @@ def pair_rows(run: Run, other: Rows) -> list[Integers]:
             "these numbers with the run itself"
         )
     if other.steps is not None:
-        return tables.match_steps((run.table.path, run.steps), (other.path, other.steps))
+        return join_rows(Rows.at(run.table.path, run.steps), other)
     if np.ptp(np.diff(run.steps)):
         raise QuorumError(f"{other.path}: has no steps, and {run.table.path} has gaps; add them")
-    own, theirs = pair_counted(Rows(run.table.path, run.n_discarded + len(run.steps)), other)
+    own, theirs = join_rows(Rows(run.table.path, run.n_discarded + len(run.steps)), other)
     is_kept = own >= run.n_discarded
     return [own[is_kept] - run.n_discarded, theirs[is_kept]]
 

@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 
 from ..base import tables
+from ..base.join import Rows, convert_times
 from ..base.tables import Column, PathLike, Table
 from ..base.text import read_head
 from ..errors import QuorumError, QuorumWarning
@@ -19,7 +20,7 @@ from . import colvar, extxyz
 from .bias_energy import choose_time_fs, find_inputs
 from .conditions import Trait
 from .ipi import outputs
-from .join import Members, Rows, add_column, convert_times
+from .join import Members, add_column
 from .plumed import TIMES_FS
 from .run import Run
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from ..base import tables
+from ..base.join import Rows, join_rows
 from ..base.tables import PathLike
 from ..base.text import COMPRESSION_SUFFIX, is_text, open_text, read_head
 from ..errors import QuorumError, few
@@ -225,7 +225,7 @@ def _shared(run: Run, others: Sequence[Run]) -> float:
     """
     fractions = [0.0]
     for other in others:
-        here, there = tables.match_steps(("", run.steps), ("", other.steps), least=0)
+        here, there = join_rows(Rows.at("", run.steps), Rows.at("", other.steps), least=0)
         ours, theirs = run.fingerprints[here], other.fingerprints[there]
         if len(ours) > 1 and ours.shape == theirs.shape:
             same = np.isclose(ours, theirs, rtol=1e-8, atol=0)[1:].all(axis=1)

@@ -4,6 +4,7 @@ Most dumps have numbers of atom types in place of elements, and no units. The lo
 usually in the same folder.
 """
 
+import math
 import re
 import struct
 from collections.abc import Sequence
@@ -23,10 +24,10 @@ from ..errors import QuorumError
 from ..migrations.moved_modules import find_moved_name
 from .foreign import types_and_masses, types_of_data
 from .masses import Masses
+from .pair_masses import SETS_MASSES, read_pair_masses
 
 _NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2|\.zst)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
-_SETS_MASSES = re.compile(r"(m?eam|adp|eim|bop)\b")  # pair styles, from their files
 _OF_LOG = re.compile(r"^(LAMMPS \(|Per MPI rank memory)", re.MULTILINE)
 # In the head of a binary restart file, fields 17 and 38 have the number of types and the masses.
 _RESTART_TYPES = re.compile(rb"LammpS RestartT.*?\x11\0\0\0(..\0\0)\x12\0\0\0.*?\x26\0\0\0\1", re.S)
@@ -143,9 +144,7 @@ def _elements(commands: _Commands, folder: Path) -> tuple[str, ...]:
     masses: dict[int, str | None] = {}
     for words in commands:
         if [*words[:3]] == ["pair_coeff", "*", "*"]:
-            last = takewhile(
-                lambda word: word == "NULL" or atomic_number(word), reversed(words[3:])
-            )
+            last = takewhile(_is_element, reversed(words[3:]))
             names |= {k: name for k, name in enumerate([*last][::-1], 1) if name != "NULL"}
         elif words[0] == "mass" and len(words) > 2 and words[1].isdecimal():
             with suppress(ValueError):  # the mass may be a variable
@@ -165,8 +164,12 @@ def masses_of(commands: _Commands, file: Path) -> Masses:
     for words in commands:
         if words[0] == "dump_modify" and "element" in words:
             names = [*takewhile(atomic_number, words[words.index("element") + 1 :])] or names
-    masses = Masses.by_type(str(file), masses_of_types(commands, file.parent), names)
-    return replace(masses, hidden_by=_name_hidden_masses(commands, bool(masses.of_types)))
+    found_Da = masses_of_types(commands, file.parent, with_pair_files=True)
+    known_Da = {kind: mass_Da for kind, mass_Da in found_Da.items() if not math.isnan(mass_Da)}
+    hidden_by = _name_hidden_masses(commands, bool(found_Da))
+    if len(known_Da) < len(found_Da):
+        hidden_by = hidden_by or "pair_coeff"
+    return replace(Masses.by_type(str(file), known_Da, names), hidden_by=hidden_by)
 
 
 def _name_hidden_masses(commands: _Commands, are_any_known: bool) -> str:
@@ -175,7 +178,7 @@ def _name_hidden_masses(commands: _Commands, are_any_known: bool) -> str:
         return "set … mass"
     styles = (word for words in commands if words[0] == "pair_style" for word in words[1:])
     is_restart = any(words[0] == "read_restart" for words in commands)
-    is_hidden = is_restart and not (are_any_known or any(map(_SETS_MASSES.match, styles)))
+    is_hidden = is_restart and not (are_any_known or any(map(SETS_MASSES.match, styles)))
     return "read_restart" if is_hidden else ""
 
 
@@ -189,8 +192,14 @@ def _read_restart_masses(path: Path) -> dict[int, float]:
     return {}
 
 
-def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
-    """Mass in Da of each atom type that some commands, or their data files, give one."""
+def masses_of_types(
+    commands: _Commands, folder: Path, *, with_pair_files: bool = False
+) -> dict[int, float]:
+    """Mass in Da of each atom type that some commands, or their data files, give one.
+
+    A type whose mass a pair style sets is left out, unless `with_pair_files` is true. It then has
+    the mass in that style's file, or NaN if that cannot be read.
+    """
     masses: dict[int, float] = {}
     labels: dict[str, str] = {}
     n_types, style = 0, ""
@@ -217,11 +226,24 @@ def masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
                         masses[kind] = float(value)
             case ["pair_style", name, *_]:
                 style = name
-            case ["pair_coeff", word, _, first, *rest]:
-                if _SETS_MASSES.match(first if style.startswith("hybrid") else style):
-                    kept = {k for k, name in enumerate(rest[-n_types:], 1) if name == "NULL"}
-                    masses = {k: x for k, x in masses.items() if k in kept or not covers(word, k)}
+            case ["pair_coeff", word, _, *rest] if rest:
+                own = rest.pop(0) if style.startswith("hybrid") else style
+                rest = rest[1:] if "".join(rest[:1]).isdecimal() else rest  # which use of it
+                if SETS_MASSES.match(own) and rest:
+                    # the style `eam` names no elements
+                    n_named = n_types or len([*takewhile(_is_element, reversed(rest[1:]))])
+                    names = rest[1:][-n_named:] or [""] * min(n_types or 1, ATOM_TYPES)
+                    by_type = dict(enumerate(names, 1))
+                    by_type = {k: x for k, x in by_type.items() if x != "NULL" and covers(word, k)}
+                    masses = {k: x for k, x in masses.items() if k not in by_type}
+                    if with_pair_files and "spline" not in own:
+                        of_file = read_pair_masses(own, rest, [*by_type.values()], folder)
+                        masses |= zip(by_type, of_file, strict=True)
     return masses
+
+
+def _is_element(word: str) -> bool:
+    return word == "NULL" or bool(atomic_number(word))
 
 
 if not TYPE_CHECKING:  # for the names that pickles seek in this module

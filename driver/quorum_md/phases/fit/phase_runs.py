@@ -160,7 +160,9 @@ class PhaseRuns:
             of_box_kT = max(
                 self._measure_phonons(state.fraction).error_kT for state in self.anchors
             )
-            return (of_box_kT + LAYER_ERROR_KT * self.n_held_layers) / phase.n_atoms
+            of_box_kT += LAYER_ERROR_KT * self.n_held_layers
+            kT_eV = thermal_energy_eV(min(state.temperature_K for state in self.anchors))
+            return math.hypot(of_box_kT / phase.n_atoms, phase.proton_error_eV / kT_eV)
         if len(phase.counts) > 1 or phase.molecule or phase.freedom == "fixed":
             return SIZE_ERROR_KT / phase.n_atoms
         of_shells_kT = (

@@ -16,6 +16,7 @@ import numpy as np
 from ...averages.ensemble import reference_energies
 from ...base import tables
 from ...base.arrays import Integers
+from ...base.join import Rows, convert_times, join_rows
 from ...base.model_notes import notes_in
 from ...base.tables import Column, PathLike, Table
 from ...errors import QuorumError
@@ -26,7 +27,6 @@ from ..columns import ColumnRoles
 from ..conditions import Trait
 from ..displacements import read_comments
 from ..driving_column import find_driving_column
-from ..join import Rows, convert_times, pair_counted
 from ..members import ALL_WEIGHTS, STATEMENT, restore_mark
 from ..momenta import FREE
 from ..pool import interleaved
@@ -263,11 +263,8 @@ def _read(
                 f"{paths[0]}: got {len(paths)} file(s) of member energies, but {inputs.path} has "
                 f"nbeads={own.n_beads}; give one per bead"
             )
-        if stated is None or at is None:
-            files = Rows(table.path, len(steps)), Rows(paths[0], len(energies_eV))
-            rows, frames = pair_counted(*files, ratio)
-        else:
-            rows, frames = tables.match_steps((table.path, steps), (paths[0], at))
+        files = Rows(table.path, len(steps), stated), Rows(paths[0], len(energies_eV), at)
+        rows, frames = join_rows(*files, ratio=ratio)
         steps = steps[rows] if at is None else at[frames]
         table, energies_eV = table.take(rows), tables.taken(energies_eV, frames)
         energies_eV = average_orientations(energies_eV, table, own.forces)

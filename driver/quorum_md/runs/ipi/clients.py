@@ -21,6 +21,7 @@ from ...base.arrays import Array
 from ...base.reasons import Kind, Reason
 from ...base.tables import PathLike, text_blocks, text_lines
 from ...migrations.stored_reasons import restored
+from ..departures import Departure, of_frames
 from ..run import Run
 from ..support import Unsupported
 from .files import Force, IpiSystem
@@ -85,6 +86,7 @@ def list_doubts(notices: Iterable[Mapping[str, str]]) -> list[Reason]:
 MODEL_KEY = "quorum_model"
 _MODEL = re.compile(r"(.*), SHA-256 (\w*), .*")
 _STEP = re.compile(rf"\s*#EXTRAS\({MODEL_KEY}\)# Step:\s*(\d+)")
+_OUTSIDE = "; outside the data: "  # between the model and the finding of its alarm
 _FEWEST_FRAMES = 10
 _FEWEST_INDEPENDENT = 50
 _GAP = 6.0  # width of an empty range of energies, in standard deviations of those beside it
@@ -97,9 +99,14 @@ def name_model(name: str, digest: str, conditions: str) -> str:
     return f"{ascii(os.path.basename(name))[1:-1]}, SHA-256 {digest}, {conditions}"
 
 
+def mark_outside(value: str, finding: str) -> str:
+    """Return the value of `MODEL_KEY` for a run that is outside the data of its model."""
+    return value + _OUTSIDE + finding.replace("Å", "Angstrom").encode("ascii", "replace").decode()
+
+
 def identify_model(value: str) -> str:
     """Return the part of a value of `MODEL_KEY` that is equal for copies of a model."""
-    return value.rpartition(", SHA-256 ")[2]
+    return value.partition(_OUTSIDE)[0].rpartition(", SHA-256 ")[2]
 
 
 def add_findings(
@@ -111,7 +118,10 @@ def add_findings(
     """
     notices = read_notices(run.table.files)
     doubts = [*list_doubts(notices), *judge_states(notices, int(run.steps[0]))]
-    served = _list_noticed_models(notices, int(run.steps[0])) or _list_written_models(run)
+    served = _list_noticed_models(notices, int(run.steps[0]))
+    if not served and (written := _read_written_models(run)):
+        served = [_keep_distinct([x.partition(_OUTSIDE)[0] for _, x in written])]
+        run = replace(run, departures=run.departures or _find_departures(written))
     for models in (x for x in served if len(x) > 1):
         fact = f"clients have served different models ({' and '.join(models)})"
         advice = "run again with one, or --discard the steps before the last one began"
@@ -161,14 +171,22 @@ def _list_noticed_models(notices: Sequence[Mapping[str, str]], first_step: int) 
     return [*map(_keep_distinct, models.values())]
 
 
-def _list_written_models(run: Run) -> list[list[str]]:
-    """Return the models in the extras beside the properties files, as those of one force field."""
-    values: list[str] = []
+def _find_departures(written: Sequence[tuple[int, str]]) -> tuple[Departure, ...]:
+    """Return the stretches in which the value of `MODEL_KEY` of any bead has a finding."""
+    findings: dict[int, str] = {}
+    for step, value in sorted(written):
+        findings[step] = findings.get(step) or value.partition(_OUTSIDE)[2]
+    return of_frames(np.array([*findings]), [*findings.values()])
+
+
+def _read_written_models(run: Run) -> list[tuple[int, str]]:
+    """Return the steps and values of `MODEL_KEY` in the extras beside the properties files."""
+    values: list[tuple[int, str]] = []
     steps = {*run.steps.tolist()}
     for properties in map(Path, run.table.files):
         for path in sorted(properties.parent.glob(f"{glob.escape(properties.stem)}.*_[0-9]*")):
-            values += [x for step, x in _read_models(path).items() if step in steps]
-    return [_keep_distinct(values)] if values else []
+            values += [x for x in _read_models(path).items() if x[0] in steps]
+    return values
 
 
 def _read_models(path: Path) -> dict[int, str]:

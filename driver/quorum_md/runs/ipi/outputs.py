@@ -12,6 +12,7 @@ import numpy as np
 from ...base import tables
 from ...base.arrays import Array, Integers
 from ...base.files import read_digests
+from ...base.join import Rows, join_rows
 from ...base.tables import Column, NumberRows, PathLike, Table
 from ...errors import QuorumError
 from ...units import ATOMIC_UNIT, ipi_unit
@@ -139,7 +140,7 @@ def read_orientations(
         if bead.shape[1:] != total.shape[1:]:
             n, expected = (math.prod(x.shape[1:]) for x in (bead, total))
             raise QuorumError(f"{path}: has {n} members, not {expected}; give the beads of one run")
-        here, there = tables.match_steps((str(files[0]), steps), (str(path), bead_steps))
+        here, there = join_rows(Rows.at(str(files[0]), steps), Rows.at(str(path), bead_steps))
         steps, total = steps[here], tables.taken(total, here)
         total += tables.taken(bead, there)
     total *= factor / len(files)

@@ -12,8 +12,9 @@ import numpy as np
 
 from ...averages.canonical import barostat_doubt
 from ...base.arrays import Array
+from ...base.join import Rows, join_rows
 from ...base.reasons import Reason
-from ...base.tables import Column, PathLike, Table, check_finite, match_steps
+from ...base.tables import Column, PathLike, Table, check_finite
 from ...errors import QuorumError, few, warn
 from ...structures.beside import find_facts, masses_of
 from ...units import LAMMPS_UNITS, thermal_energy_eV
@@ -330,7 +331,7 @@ def _rerun(
                 f"{rerun.path}: PotEng holds the energy of {fixes[0].name}; rerun the dump without"
             )
         reruns.append(_with_totals(rerun, log.script.units, notes))
-    rows, *places = match_steps(*((part.path, part.steps) for part in (log, *reruns)))
+    rows, *places = join_rows(*(Rows.at(part.path, part.steps) for part in (log, *reruns)))
     what = "members" if vector else "members, one potential each,"
     names = few(rerun.path for rerun in reruns)
     notes.append(f"{what} from {names}: {len(rows)} of {len(log.steps)} steps")
