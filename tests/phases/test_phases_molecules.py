@@ -18,9 +18,13 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.stability import DOES_NOT_FLOW
 from quorum_md.phases import analyse, run
+from quorum_md.phases.execution.preparation import checked
+from quorum_md.phases.execution.runner import LammpsRunner
 from quorum_md.phases.sampling.molecular.reference import Reference, Repulsion, of_one_molecule_eV
 from quorum_md.phases.sampling.molecular.watch import watch_of
 from quorum_md.phases.search.search import read_system
+from quorum_md.phases.system.choices import read_choices
+from quorum_md.phases.system.input import read_phases
 from quorum_md.phases.system.molecules import Molecule
 from quorum_md.structures import ice
 from quorum_md.units import BOLTZMANN_EV_K as K
@@ -247,6 +251,15 @@ def miss_of_harmonic_ice(folder, n_atoms, seed):
     exact_eV = harmonic_free_energy_eV(read_system(path).phases[0].atoms, 4 if n_atoms < 99 else 2)
     exact_eV += K * COLD_K * (of_momenta([15.999, 1.008, 1.008], COLD_K) - np.log(1.50685))
     return np.array([found.mean - exact_eV, found.sampling_error]) / (K * COLD_K)
+
+
+def test_the_scatter_of_protons_is_that_of_relaxed_boxes(tmp_path):
+    """ASE's optimiser gives 0.53 meV per molecule for eight boxes of 32 molecules."""
+    path = tmp_path / "phases.toml"
+    tables = '[potential]\nmodel = "water"\n[state]\ntemperatures_K = 250\n[run]\natoms = 96'
+    path.write_text(f"{tables}\n[phases]\n{ICE}\n")
+    *_, facts = checked(LammpsRunner(), read_phases(str(path)), read_choices(tmp_path), MPI.COMM_WORLD)
+    assert 3 * facts["ice"]["proton_scatter_eV"] == pytest.approx(0.53e-3, rel=0.5)
 
 
 @pytest.mark.slow

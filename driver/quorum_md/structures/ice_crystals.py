@@ -27,9 +27,6 @@ if TYPE_CHECKING:
 
 # per molecule: Nagle, J. Math. Phys. 7, 1484 (1966), doi:10.1063/1.1705058
 RESIDUAL_ENTROPY_K = math.log(1.50685)
-# Standard deviation of the energy of a box over its arrangements, divided by the root of its
-# molecules. Relaxed boxes of 32 to 96 molecules have 2.7 to 4.5 meV with the model `water`.
-SCATTER_EV = 0.004
 CELL_MOLECULES = 8
 _OO_A, _OH_A, _HOH = 2.76, 0.98, math.radians(106.0)
 _COLUMNS = ((0, 0, 0), (1 / 2, 1 / 2, 0), (1 / 2, 1 / 6, 1 / 2), (0, 2 / 3, 1 / 2))

@@ -81,6 +81,8 @@ class PhaseRuns:
     def update(self) -> None:
         # of a random alloy: the standard deviation of its energy per atom over arrangements
         self.scatter_eV = self.phase.is_quenched and self.store.facts({}).get("scatter_eV", 0.0)
+        # of ice, likewise; its runs have only one arrangement
+        self._proton_scatter_eV = self.store.facts({}).get("proton_scatter_eV", 0.0)
         first = first_columns(self.phase, self.system)
         columns = {key: self._column(*key, kelvins) for key, kelvins in first.items()}
         for halving in range(_MOST_HALVINGS if len(set(self.system.pressures_GPa)) > 1 else 0):
@@ -162,7 +164,7 @@ class PhaseRuns:
             )
             of_box_kT += LAYER_ERROR_KT * self.n_held_layers
             kT_eV = thermal_energy_eV(min(state.temperature_K for state in self.anchors))
-            return math.hypot(of_box_kT / phase.n_atoms, phase.proton_error_eV / kT_eV)
+            return math.hypot(of_box_kT / phase.n_atoms, self._proton_scatter_eV / kT_eV)
         if len(phase.counts) > 1 or phase.molecule or phase.freedom == "fixed":
             return SIZE_ERROR_KT / phase.n_atoms
         of_shells_kT = (

@@ -20,13 +20,14 @@ from ...structures.lengths import MOST_GROWTH
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
 from ..system.alloy.solution import NOT_COVERED
 from ..system.grid import State
+from ..system.input import ICES
 from .anchor_run import energy_at, scaled_box
 from .box import Box, JobContext
 from .chemistry.swaps import Exchanges, Swaps, explain_failed_swaps
 from .defects import DEFECTS, measure_defects
 from .potential import check_scalable
 from .probe import choose_trial_state, probe_potential
-from .scatter import scatter_eV
+from .scatter import measure_proton_scatter_eV, scatter_eV
 from .start import ideal_frame, relax_volume
 
 COLDEST_K = "coldest_K"  # the fact down to which a range needs no new check; no folder keeps it
@@ -77,6 +78,8 @@ def checked_facts(context: JobContext) -> dict[str, Any]:
                 box.set_up()
         if phase.is_quenched:
             facts["scatter_eV"] = scatter_eV(context, log)
+        if phase.table.structure in ICES:
+            facts["proton_scatter_eV"] = measure_proton_scatter_eV(context, log)
         facts[DEFECTS] = measure_defects(context, log, at_rest)
     if faults := [*probed.probe.faults, *context.potential.findings.get("faults", ())]:
         facts["faults"] = faults

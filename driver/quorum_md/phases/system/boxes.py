@@ -169,12 +169,18 @@ def _at_its_volume(file: PhasesFile, phase: Phase) -> Phase:
     return replace(phase, atoms=atoms, freedom="fixed")
 
 
+def count_ice_cells(kind: str, n_atoms: int) -> list[int]:
+    """Return the cells along each edge of a box of ice "Ih" or "Ic" with at least so many atoms."""
+    cell = ice_crystals.ice(kind, repeats=(1, 1, 1))
+    return [round(n) for n in repeated(cell, n_atoms).cell.lengths() / cell.cell.lengths()]
+
+
 def _disordered_ice(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
     """Ice whose unit is the whole box, and whose cell has the symmetry of its oxygens."""
     kind, run = ICES[table.structure], file.settings.run
     cell = ice_crystals.ice(kind, repeats=(1, 1, 1))
-    repeats = repeated(cell, table.atoms or run.least_atoms).cell.lengths() / cell.cell.lengths()
-    atoms = ice_crystals.ice(kind, repeats=[round(n) for n in repeats], seed=run.seed)
+    repeats = count_ice_cells(kind, table.atoms or run.least_atoms)
+    atoms = ice_crystals.ice(kind, repeats=repeats, seed=run.seed)
     freedom = "volume" if table.hold_shape else freedom_of(cell[::3])
     counts, water = counts_of(table.formula), Molecule(("O", "H", "H"), atoms.positions[:3])
     return _at_its_volume(file, Phase(name, table, atoms, atoms, freedom, counts, (), water))

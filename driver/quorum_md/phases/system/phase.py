@@ -228,12 +228,6 @@ class Phase:
         return ice_crystals.RESIDUAL_ENTROPY_K / 3 if self.table.structure in ICES else 0.0
 
     @property
-    def proton_error_eV(self) -> float:
-        """The standard error of G per atom that ice has by its one arrangement of protons."""
-        is_ice = self.table.structure in ICES
-        return ice_crystals.SCATTER_EV / (3 * self.n_atoms) ** 0.5 if is_ice else 0.0
-
-    @property
     def how_to_keep(self) -> str:
         """Advice for a phase that changes too soon."""
         keys = f"atoms = {2 * self.n_atoms}"
