@@ -106,11 +106,14 @@ def test_miscibility_gap_and_its_critical_point(monkeypatch, tmp_path):
     diagram = diagram_of(tmp_path, SOLUTIONS.split("\n")[0], "temperatures_K = [600, 1100]")
     (critical,) = diagram.transitions
     assert critical.kind == "critical"
-    assert abs(critical.mean - 900) < 3 * critical.sampling_error < 60
+    # a regular solution has no fluctuations, so that it must be right without the box's allowance
+    assert critical.size_error == pytest.approx(0.06 * critical.mean, rel=0.05)
+    error_K = (critical.sampling_error**2 - critical.size_error**2) ** 0.5
+    assert abs(critical.mean - 900) < 3 * error_K < 60
     (line,) = diagram.tie_lines(700)
     exact = brentq(lambda x: 700 * np.log(x / (1 - x)) + 1800 * (1 - 2 * x), 1e-3, 0.4)
-    for result, x in zip(line.fractions, (exact, 1 - exact), strict=True):
-        assert abs(result.mean - x) < 3 * result.sampling_error < 0.035
+    for result, response, x in zip(line.fractions, line.responses, (exact, 1 - exact), strict=True):
+        assert abs(result.mean - x) < 3 * response.sampling_error[0] < 0.035
     assert not diagram.tie_lines(1050)
 
 

@@ -258,7 +258,9 @@ def test_the_scatter_of_protons_is_that_of_relaxed_boxes(tmp_path):
     path = tmp_path / "phases.toml"
     tables = '[potential]\nmodel = "water"\n[state]\ntemperatures_K = 250\n[run]\natoms = 96'
     path.write_text(f"{tables}\n[phases]\n{ICE}\n")
-    *_, facts = checked(LammpsRunner(), read_phases(str(path)), read_choices(tmp_path), MPI.COMM_WORLD)
+    *_, facts = checked(
+        LammpsRunner(), read_phases(str(path)), read_choices(tmp_path), MPI.COMM_WORLD
+    )
     assert 3 * facts["ice"]["proton_scatter_eV"] == pytest.approx(0.53e-3, rel=0.5)
 
 

@@ -21,6 +21,7 @@ from ..surface import FRACTION, TEMPERATURE, make_states
 from .compositions import judge_solubility, make_end_response
 from .extrapolation import Extrapolation, Threat, measure_height
 from .field_names import FieldNames
+from .gap_size import widen_end, widen_top
 from .grey_fields import MOST_ERROR
 from .hull import Field, Hulls, make_hulls
 from .ordering import find_tops
@@ -123,6 +124,8 @@ class Binary:
                 members[:, side] if has_all_members else None,
                 is_judged=not self._is_rough,
             )
+            if left.phase == right.phase:
+                end = widen_end(end, right.low - left.high, phases[side].n_atoms)
             both = response, responses[1 - side]
             ends.append(judge_solubility(doubted(end, *rivals), right.low - left.high, both))
         names = phases[0].name, phases[1].name
@@ -231,6 +234,8 @@ class Binary:
                 is_stable=True,
                 is_extrapolated=hulls is not self.hulls and not all(are_known),
             )
+            if reaction.kind == "critical":
+                point = widen_top(point, self.phases[numbers[0]].n_atoms)
             if fractions in ((0, 0), (1, 1)):  # `quorum combine` finds it by this name
                 names = map(self.field_names.name_element, numbers, fractions)
                 point = replace(point, origin=replace(point.origin, name=" → ".join(names)))
