@@ -180,8 +180,13 @@ def command_of(path: str) -> str:
     run = content.get(meant("run", content) or "")
     if isinstance(run, dict) and meant("production_steps", run):
         return "pin"
+    of_pin = "liquid", "box", "order_parameter", "pin"
     if has_teacher(path):
         return "phases"
+    if not meant("dft", content) and (
+        any(meant(table, content) for table in of_pin) or Path(path).stem == "pin"
+    ):
+        return "pin"
     tables = {"dft": "learn", "exchange": "remd", "crystal": "pin", "phases": "phases"}
     tables["search"] = "phases"
     return next((command for table, command in tables.items() if meant(table, content)), "")

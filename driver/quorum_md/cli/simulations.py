@@ -8,6 +8,7 @@ import contextlib
 import os
 import signal
 import sys
+import tempfile
 import time
 from dataclasses import fields
 from pathlib import Path
@@ -179,6 +180,7 @@ def run_pin(args: argparse.Namespace) -> int:
     from ..base.mpi import run_on_all
     from ..base.run_file import read_gpu_use
     from ..pinning import analyse, run
+    from ..pinning.as_phases import find_crystal
     from ..pinning.input import read_pin
     from ..pinning.prepare import cost, describe, list_jobs, make_ready
     from ..pinning.report import draw, lines, numbers
@@ -197,16 +199,24 @@ def run_pin(args: argparse.Namespace) -> int:
             print("\n".join(lines(report)))
         return 0 if any(branch.melting is not None for branch in report.branches) else 1
 
+    def with_crystal(file: Any, scratch: Path) -> Any:
+        if not file.settings.search.formula or file.place(file.settings.crystal.file).exists():
+            return file
+        from mpi4py import MPI
+
+        return find_crystal(file, scratch, MPI.COMM_SELF)
+
     def look(world: Any = None) -> int:
         file = read_pin(path)
         with contextlib.chdir(file.root):
             if args.list:
                 text = list_jobs(file)
             else:
-                ready = make_ready(file)
-                if args.check:
-                    check_folder(ready)
-                text = describe(ready) + (cost(ready, world) if world else "")
+                with tempfile.TemporaryDirectory(prefix="quorum-") as scratch:  # it writes nothing
+                    ready = make_ready(with_crystal(file, Path(scratch)), Path(scratch))
+                    if args.check:
+                        check_folder(ready)
+                    text = describe(ready) + (cost(ready, world) if world else "")
         print(text if not world or world.rank == 0 else "", end="")
         return 0
 

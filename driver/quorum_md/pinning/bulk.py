@@ -289,8 +289,7 @@ class PinnedRun(Restorable):
 
 def pinned_run(run: Job, solid: Bulk, liquid: Bulk) -> PinnedRun:
     """Δμ from an equilibrated run. Q must tell the two phases apart."""
-    is_rhok = run.order_parameter.startswith("rhok ")
-    q_l, q_l_error = (0.0, 0.0) if is_rhok else (liquid.q.value, liquid.q.error)
+    q_l, q_l_error = (0.0, 0.0) if run.is_fourier_mode else (liquid.q.value, liquid.q.error)
     span, span_error = solid.q.value - q_l, float(np.hypot(solid.q.error, q_l_error))
     q = mean_of(run["q"])
     fraction = (q.value - q_l) / span

@@ -26,7 +26,7 @@ class Refusal(Restorable):
     """A reason why a run gives no Δμ."""
 
     # "failed", "mixed", "phase", "unpinned", "froze", "melted", "registry", "window", "variance",
-    # "collapse", "stress", "drift" or "short"
+    # "collapse", "shear", "stress", "drift" or "short"
     kind: str
     evidence: str  # one sentence with the numbers
     numbers: dict[str, float] = field(default_factory=dict)  # the same numbers by name
@@ -35,7 +35,12 @@ class Refusal(Restorable):
 def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
     """Reasons to refuse a run that passed `check_bulk`, `check_job` and `check_bias`, the most
     telling first. By default, lateral stress may shift T_m by 1/400."""
-    results = [check_phases(box), check_variance(box), check_pace(box), check_window(box)]
+    results = [
+        check_phases(box) or check_shear(box),
+        check_variance(box),
+        check_pace(box),
+        check_window(box),
+    ]
     results += [check_stress(box, stress_GPa), check_drift(box), check_length(box)]
     return [refusal for refusal in results if refusal]
 
@@ -117,6 +122,12 @@ def check_separation(solid: Bulk, liquid: Bulk) -> Refusal | None:
     std_s, std_l = (float(phase.run["q"].std()) for phase in (solid, liquid))
     if abs(q_s - q_l) > _SEPARATION * float(np.hypot(std_s, std_l)):
         return None
+    if not alike(solid.job, liquid.job) and abs(q_l) > abs(q_s) / 2 > _SEPARATION * std_s:
+        sentence = (
+            f"{liquid.job.name} is crystalline: Q is {q_l:.5g}, and {q_s:.5g} in "
+            f"{solid.job.name}; take a higher temperature"
+        )
+        return Refusal("froze", sentence, {"q_solid": q_s, "q_liquid": q_l})
     sentence = (
         f"Q does not tell the phases apart: {q_s:.5g} ± {std_s:.2g} in {solid.job.name}, "
         f"{q_l:.5g} ± {std_l:.2g} in {liquid.job.name}; check its units and cut-offs"
@@ -145,7 +156,10 @@ def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal
         f"{bulk.job.name} is not all {bulk.job.kind}: {name} per atom goes from {means[0]:.5g} to "
         f"{means[-1]:.5g}, the phases are {np.ptp(both):.3g} apart"
     )
-    return Refusal("phase", sentence, {"first": float(means[0]), "last": float(means[-1])})
+    event = "melted" if bulk is solid else "froze"
+    return Refusal(
+        "phase", sentence, {"first": float(means[0]), "last": float(means[-1]), event: 1}
+    )
 
 
 def usable_melts(solid: Bulk, melts: Sequence[Bulk]) -> tuple[list[Bulk], list[str]]:
@@ -271,6 +285,9 @@ _CHANCE = 1e-4  # a deviation counts if sampling alone makes it less likely than
 _BIAS_OFF = 1e-3  # tolerance of the recorded bias, relative to κ/2 (Q − a)²
 _SHIFT = 1 / 400  # relative shift of T_m that stress may cause
 _STRESS_GPA = 0.1  # limit of stress if the stiffness of the solid is not known
+# largest stress of an interface, in kT per v^(2/3); B2 NiAl has 1.5 to 2.2
+_INTERFACE_STRESS_KT = 3.0
+_SHEARED = 0.08  # solid fraction by energy beyond that by Q; interfaces make it negative
 _WIDTHS = 4.0  # standard deviations of Q between its mean and the edge of the linear window
 _DRIFT_FRACTION = 0.02  # change of the solid fraction over a run that counts as drift
 # fewest independent values of Q; a good run with 20 shows fewer 1 time in 1000, with 15 1 in 200
@@ -334,26 +351,66 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
     """Refuse a lateral pressure other than the target: a strained crystal has another μ.
 
     A lateral stress σ raises μ of the crystal by about σ²v/B. The default limit moves T_m by 1/400,
-    i.e. σ²v/B = Δh/400. The stress of the interfaces is much smaller, and is neglected.
+    i.e. σ²v/B = Δh/400. The pressure of the box also has the stress f of its two interfaces, as
+    2f/L_z, which strains nothing. So the default judges the strain by the edges of the bulk
+    crystal, and allows for f in the pressure.
     """
     run, solid = box.run, box.solid
+    of_interfaces_GPa = 0.0
     if limit is None:
         limit, h = _STRESS_GPA, box.liquid.enthalpy_eV.value - solid.enthalpy_eV.value
+        area_A2 = solid.volume_A3.value ** (2 / 3)
+        stress_eV_A2 = _INTERFACE_STRESS_KT * run.kT_eV / area_A2
+        of_interfaces_GPa = 2 * EV_A3_GPA * stress_eV_A2 / float(run["lz_A"].mean())
         volume = solid.run["volume_A3"]
         if np.ptp(volume) > 0 and h > 0:
             bulk_modulus = run.kT_eV * float(volume.mean() / volume.var())  # eV/Å³
             limit = 0.5 * EV_A3_GPA * (_SHIFT * h * bulk_modulus / solid.volume_A3.value) ** 0.5
+            if refusal := _check_edges(box, limit / (2 * EV_A3_GPA * bulk_modulus)):
+                return refusal
     for name in ("pxx_GPa", "pyy_GPa"):
         stress = mean_of(run[name])
         off = stress.value - run.pressure_GPa
-        if abs(off) > limit + 4 * stress.error:
+        if abs(off) > limit + of_interfaces_GPa + 4 * stress.error:
             sentence = (
                 f"{name[:3]} is {stress.value:.4g} ± {stress.error:.2g} GPa, expected "
-                f"{run.pressure_GPa:.4g} within {limit:.2g}: the crystal is strained; raise "
-                "bulk_steps in a new folder, as the bulk crystal sets the width of the box"
+                f"{run.pressure_GPa:.4g} within {limit + of_interfaces_GPa:.2g}: the crystal is "
+                "strained, as it has grown with defects or another composition; give another seed, "
+                "or a longer box"
             )
             return Refusal("stress", sentence, {"off_GPa": off, "limit_GPa": limit})
     return None
+
+
+def _check_edges(box: PinnedRun, most_strain: float) -> Refusal | None:
+    """Refuse a box whose width is not that of the bulk crystal, whose modulus is about 2B."""
+    for name in ("lx_A", "ly_A"):
+        own_A, bulk_A = float(box.run[name].mean()), mean_of(box.solid.run[name])
+        if abs(own_A - bulk_A.value) > most_strain * bulk_A.value + 4 * bulk_A.error:
+            sentence = (
+                f"{name[:2]} is {own_A:.5g} Å, but {bulk_A.value:.5g} Å in {box.solid.job.name}: "
+                "the crystal is strained; raise bulk_equilibration_steps in a new folder, as the "
+                "bulk crystal sets the width of the box"
+            )
+            return Refusal("stress", sentence, {"strain": own_A / bulk_A.value - 1})
+    return None
+
+
+def check_shear(box: PinnedRun) -> Refusal | None:
+    """Refuse a crystal that a Fourier mode has sheared. That lowers Q without any melting."""
+    fractions = _fractions(box)
+    if not box.run.is_fourier_mode or "energy" not in fractions:
+        return None
+    by_energy, by_q = (fractions[name][0] for name in ("energy", "q"))
+    excess = by_energy - by_q
+    if excess.mean() < _SHEARED + _SIGMAS * excess.std() / len(excess) ** 0.5:
+        return None
+    sentence = (
+        f"the crystal is sheared: the solid fraction is {by_energy.mean():.2f} by energy, but "
+        f"{by_q.mean():.2f} by the Fourier mode; take an order parameter that counts crystalline "
+        "atoms, as a run with [goal] does"
+    )
+    return Refusal("shear", sentence, {"excess": float(excess.mean())})
 
 
 def check_drift(box: PinnedRun) -> Refusal | None:

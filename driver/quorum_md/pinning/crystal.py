@@ -95,7 +95,9 @@ def build_box(file: PinFile) -> Box:
     except QuorumError as error:
         raise file.error("crystal", problem_in(error)) from error
     lengths = cell.cell.lengths()
-    repeats = settings.repeats or _repeats(lengths, len(cell), settings.atoms, settings.aspect)
+    repeats = settings.repeats or _repeats(
+        lengths, len(cell), file.settings.least_atoms, settings.aspect
+    )
     n_atoms = len(cell) * math.prod(repeats)
     if n_atoms > BOX_ATOMS:
         raise file.error("box", f"got {n_atoms:.3g} atoms, expected at most {BOX_ATOMS:.0e}")

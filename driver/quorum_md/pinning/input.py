@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
+import os
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from ase import Atoms
 
@@ -33,6 +34,17 @@ COMPOUNDS = cells.COMPOUNDS
 ENGINES = ("lammps", "i-pi")
 ATOM_STYLES = shared.ATOM_STYLES
 THERMOSTATS = ("langevin", "nose-hoover")
+FOUND_CRYSTAL = "crystal.extxyz"  # in the output folder, by the search
+_BOX_ATOMS = 2000
+_BOX_ATOMS_OF_GOAL = 1000
+# lengths of the first runs at each temperature, if a goal decides about the further ones
+_FIRST_STEPS = {
+    "production_steps": 5000,
+    "equilibration_steps": 1000,
+    "bulk_steps": 1500,
+    "melt_steps": 800,
+    "block_steps": 2500,
+}
 
 
 @dataclass(frozen=True)
@@ -95,16 +107,19 @@ class Crystal:
         return numbers[0], numbers[1], numbers[2]
 
 
+_NOT_NAMED = Crystal(file=FOUND_CRYSTAL)
+
+
 @dataclass(frozen=True)
 class BoxTable:
     """The box with both phases; its long axis z is normal to the interface."""
 
-    atoms: int = 2000  # smallest number of atoms in the box
+    atoms: int = 0  # smallest number of atoms in the box; 0: 2000, or 1000 with a goal
     aspect: float = 3.0  # smallest ratio of length to width
     repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of aspect and [run] atoms
 
     def __post_init__(self) -> None:
-        at_least("atoms", self.atoms)
+        at_least("atoms", self.atoms, 0)
         expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
         at_most("atoms", self.atoms, checks.BOX_ATOMS)
         at_most("aspect", self.aspect, checks.ASPECT)
@@ -116,16 +131,19 @@ class BoxTable:
 class State:
     """Temperatures and pressure."""
 
-    # temperatures of the pinned runs, or "find" to search for the melting point
-    temperatures_K: tuple[float, ...] | Literal["find"]
+    # temperatures of the pinned runs, or "find" to search for the melting point with runs of a
+    # given length; without this key, the run chooses temperatures and lengths by [goal]
+    temperatures_K: tuple[float, ...] | Literal["find"] | None = None
     pressure_GPa: float = 0.0  # pressure of all runs
-    guess_K: float = 0.0  # guess of the melting point, for "find"
+    guess_K: float = 0.0  # guess of the melting point; "find" needs one, and a goal can use one
     spread: float = 0.03  # "find" begins at guess_K (1 ± spread)
     tolerance_K: float = 0.0  # "find" ends when temperatures are this close; 0: 0.5 %
-    at_most: int = 6  # largest number of temperatures for "find"
+    at_most: int = 6  # largest number of temperatures for "find", or for each melt of a goal
 
     def __post_init__(self) -> None:
-        if isinstance(self.temperatures_K, str):
+        if self.temperatures_K is None:
+            expect(0 <= self.guess_K < math.inf, "guess_K", self.guess_K, "about where it melts")
+        elif isinstance(self.temperatures_K, str):
             good = self.temperatures_K == "find"
             expect(good, "temperatures_K", self.temperatures_K, 'a list of K, or "find"')
             expect(0 < self.guess_K < math.inf, "guess_K", self.guess_K, "about where it melts")
@@ -139,6 +157,8 @@ class State:
     @property
     def first_K(self) -> tuple[float, ...]:
         """Temperatures that are known before anything has run."""
+        if self.temperatures_K is None:
+            return (round(self.guess_K, 1),) if self.guess_K else ()
         if isinstance(self.temperatures_K, str):
             return tuple(round(self.guess_K * (1 + s * self.spread), 1) for s in (-1, 1))
         return self.temperatures_K
@@ -281,13 +301,13 @@ class Pin:
 class RunTable:
     """Length and number of the runs."""
 
-    production_steps: int  # length of each pinned run
+    production_steps: int = 0  # length of each pinned run; with a goal, the first one: 0 is 5000
     equilibration_steps: int = 0  # steps before a pinned run; 0: a fifth of its length
     bulk_steps: int = 0  # length of each bulk run; 0: half a pinned run
     bulk_equilibration_steps: int = 0  # steps before a bulk run; 0: a fifth of its length
     melt_steps: int = 0  # steps for melting, and again for cooling; 0: a tenth of a pinned run
     melt_K: float = 0.0  # temperature to melt at; 0: twice that of the run
-    interval_steps: int = 50  # steps between rows of series.dat
+    interval_steps: int = 0  # steps between rows of series.dat; 0: 50, or 20 with a goal
     block_steps: int = 0  # steps between checkpoints; 0: a tenth of a pinned run
     seeds: tuple[int, ...] = (1,)  # a seed, or several: one pinned run per temperature for each
     attempts: int = 3  # largest number of attempts for a run that freezes or melts
@@ -296,12 +316,26 @@ class RunTable:
     barostat_steps: int = 1000  # relaxation time of the barostat
 
     def __post_init__(self) -> None:
-        for name in ("production_steps", "interval_steps", "attempts"):
-            at_least(name, getattr(self, name))
+        at_least("attempts", self.attempts)
+        for name in ("interval_steps", *_FIRST_STEPS, "bulk_equilibration_steps"):
+            expect(getattr(self, name) >= 0, name, getattr(self, name), "a positive whole number")
+        good = 0 < len(self.seeds) == len(set(self.seeds)) and min(self.seeds) >= 0
+        expect(good, "seeds", self.seeds, "different whole numbers")
         expect(self.melt_K >= 0, "melt_K", self.melt_K, "K, or 0 for the default")
         at_least("thermostat_steps", self.thermostat_steps, 10)
         at_least("barostat_steps", self.barostat_steps, 10)
         one_of("thermostat", self.thermostat, THERMOSTATS)
+        if self.production_steps:
+            self._fill_lengths()
+
+    def for_goal(self) -> RunTable:
+        """Return the table with the first lengths of a goal, and with a seed for each side."""
+        seeds = self.seeds if len(self.seeds) > 1 else (self.seeds[0], self.seeds[0] + 1)
+        lengths: dict[str, Any] = {x: getattr(self, x) or n for x, n in _FIRST_STEPS.items()}
+        return replace(self, seeds=seeds, interval_steps=self.interval_steps or 20, **lengths)
+
+    def _fill_lengths(self) -> None:
+        object.__setattr__(self, "interval_steps", self.interval_steps or 50)
         production = self.production_steps
         self._default("production_steps", production)
         self._default("equilibration_steps", production // 5)
@@ -311,15 +345,35 @@ class RunTable:
         self._default("bulk_equilibration_steps", self.bulk_steps // 5)
         good = self.interval_steps * 10 <= min(self.production_steps, self.bulk_steps)
         expect(good, "interval_steps", self.interval_steps, "at most a tenth of the other steps")
-        good = 0 < len(self.seeds) == len(set(self.seeds)) and min(self.seeds) >= 0
-        expect(good, "seeds", self.seeds, "different whole numbers")
 
     def _default(self, name: str, value: int) -> None:
         """Set a length to `value` if it is 0, and round it up to whole intervals."""
         given = getattr(self, name)
-        expect(given >= 0, name, given, "a positive whole number")
         whole = -(-(given or value) // self.interval_steps) * self.interval_steps
         object.__setattr__(self, name, max(whole, self.interval_steps))
+
+
+@dataclass(frozen=True)
+class PinGoal:
+    """The error to reach in each melt, for a run whose [state] has no temperatures."""
+
+    error_K: float = 0.0  # sampling error, with that of the box; 0: 1 % of the temperature
+    most_steps: int = 2_000_000  # of one pinned run
+
+    def __post_init__(self) -> None:
+        expect(0 <= self.error_K < math.inf, "error_K", self.error_K, "a positive number of K")
+        at_least("most_steps", self.most_steps)
+
+
+@dataclass(frozen=True)
+class PinSearch:
+    """In place of [phases], the search of `quorum phases` finds the crystal."""
+
+    formula: str = ""  # of an element or a compound: "Cu", "NiAl"
+
+    def __post_init__(self) -> None:
+        good = re.fullmatch("([A-Z][a-z]?[0-9]?)*", self.formula)
+        expect(good, "formula", self.formula, 'that of one crystal, such as "NiAl"')
 
 
 @dataclass(frozen=True)
@@ -343,10 +397,12 @@ def _put_phases(layout: Layout, phases: Tables) -> None:
 class PinInput:
     """All of pin.toml."""
 
-    crystal: Crystal
-    state: State
     potential: _PotentialOfFile
-    run: RunTable
+    crystal: Crystal = field(default_factory=lambda: _NOT_NAMED)
+    search: PinSearch = field(default_factory=PinSearch)
+    state: State = field(default_factory=State)
+    goal: PinGoal = field(default_factory=PinGoal)
+    run: RunTable = field(default_factory=RunTable)
     box: BoxTable = field(default_factory=BoxTable)
     order_parameter: OrderVariable = field(default_factory=OrderVariable)
     pin: Pin = field(default_factory=Pin)
@@ -362,14 +418,29 @@ class PinInput:
         _put_phases,
     )
 
+    @property
+    def has_goal(self) -> bool:
+        """True if the run chooses its temperatures and lengths."""
+        return self.state.temperatures_K is None
+
+    @property
+    def least_atoms(self) -> int:
+        return self.box.atoms or (_BOX_ATOMS_OF_GOAL if self.has_goal else _BOX_ATOMS)
+
 
 PinFile = InputFile[PinInput]
 
 
 def read_pin(path: str) -> PinFile:
     """Read and check pin.toml; raises `QuorumError`."""
-    file = read_file(path, PinInput)
+    file = _complete(read_file(path, PinInput))
     table, crystal = file.settings.potential, file.settings.crystal
+    if sought := file.settings.search.formula:
+        known = with_isotopes(file, table._shared(), table.elements or [*counts_of(sought)], ())
+        table = replace(table, elements=known.elements, masses_Da=known.masses_Da)
+        found = os.path.relpath(file.folder / FOUND_CRYSTAL, file.root)
+        settings = replace(file.settings, potential=table, crystal=Crystal(file=found))
+        return replace(file, settings=settings)
     if crystal.file and crystal.formula and not crystal.composition:
         own = unit_of(file).get_chemical_formula(empirical=True)
         if counts_of(crystal.formula) != counts_of(own):
@@ -388,6 +459,29 @@ def read_pin(path: str) -> PinFile:
             warn(f"{error} (the masses of {crystal.file} are not used)")
     table = replace(table, elements=known.elements, masses_Da=known.masses_Da)
     return replace(file, settings=replace(file.settings, potential=table))
+
+
+def _complete(file: PinFile) -> PinFile:
+    """Return a run file with the defaults of its goal; raises `QuorumError` for keys that clash."""
+    settings = file.settings
+    has_crystal = settings.crystal is not _NOT_NAMED
+    if has_crystal == bool(settings.search.formula):
+        fact = f"got {'both' if has_crystal else 'neither'} of [phases] and [search]"
+        raise QuorumError(f"{file.path}: {fact}; name the crystal in one of them")
+    if not settings.has_goal:
+        if settings.goal != PinGoal():
+            problem = Problem("leaves nothing to [goal]", "remove one of them", "temperatures_K")
+            raise file.error("state", problem)
+        if not settings.run.production_steps:
+            advice = "add it, or leave out temperatures_K in [state] for a run with a goal"
+            raise file.error("run", Problem("this key is missing", advice, "production_steps"))
+        return file
+    if settings.liquid.temperatures_K:
+        advice = "give temperatures_K in [state] too, or remove it for a run with a goal"
+        raise file.error("liquid", Problem("needs those of the crystal", advice, "temperatures_K"))
+    if not (settings.state.guess_K or settings.potential.uses_lammps):
+        raise file.error("state", Problem("i-PI needs this key", "add it", "guess_K"))
+    return replace(file, settings=replace(settings, run=settings.run.for_goal()))
 
 
 def _is_begun_without_masses(file: PinFile) -> bool:
@@ -454,7 +548,9 @@ def warn_of_unused_keys(file: PinFile) -> None:
         warn_if_given("crystal", ("formula", "lattice_A", "c_A"), "the file has the cell")
     if settings.box.repeats:
         warn_if_given("box", ("atoms", "aspect"), "repeats gives the box")
-    if settings.state.temperatures_K != "find":
+    if settings.has_goal:
+        warn_if_given("state", ("spread", "tolerance_K"), "the goal decides")
+    elif settings.state.temperatures_K != "find":
         keys = "guess_K", "spread", "tolerance_K", "at_most"
         warn_if_given("state", keys, 'temperatures_K is not "find"')
     if settings.pin.kappa_eV is not None:

@@ -29,10 +29,12 @@ from ..migrations.pickles import Restorable
 from ..runs.departures import Departure, Outside, of_looks
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x
+from .plan import MeltPlan, Plan
 
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
 LOG = "log.lammps"
+_PINNED_PER_BULK = 20  # ratio of their steps, in a run with a goal
 # A checkpoint without a number lacks "outside_data". Only a job with walls has version 2.
 _FORMAT = Format("quorum-md pin", 2)
 # columns that an engine reports, before the member energies; pressures are as the barostat sees
@@ -64,6 +66,7 @@ class Planned:
     number: int = 0  # index of the seed, for pinned runs
     fraction: float | None = None  # first element's share of the melt; None: as in the crystal
     factor: float = 1.0  # multiplies κ in control runs
+    steps: int = field(default=0, compare=False)  # that it records, if a goal has chosen them
 
     @property
     def name(self) -> str:
@@ -98,6 +101,8 @@ def planned_jobs(file: PinFile) -> list[Planned]:
 
     A melt is pinned at its own temperatures and compared with the bulk melts of all compositions.
     """
+    if file.settings.has_goal:
+        return _list_jobs_of_goal(file)
     settings, liquid, known = file.settings, file.settings.liquid, temperatures(file)
     own_K: dict[Any, Any] = dict(zip(liquid.fractions, liquid.temperatures_K, strict=False))
     bulk, pinned = [], []
@@ -110,6 +115,27 @@ def planned_jobs(file: PinFile) -> list[Planned]:
                 pinned += [Planned("pinned", kelvin, 0, x, factor) for factor in factors]
         bulk.append(Planned("solid", kelvin))
     return bulk + pinned
+
+
+def _list_jobs_of_goal(file: PinFile) -> list[Planned]:
+    """Return the jobs that a goal has asked for so far. Bulk runs grow with their pinned ones."""
+    settings = file.settings
+    run = settings.run
+    first = [MeltPlan(None, (x,), (run.production_steps,)) for x in settings.state.first_K]
+    bulk: dict[Planned, int] = {}
+    pinned = []
+    for melt in Plan.read(file.folder).melts or first:
+        if melt.fraction not in (None, *settings.liquid.fractions):
+            continue
+        for kelvin, steps in zip(melt.temperatures_K, melt.steps, strict=True):
+            n_rows = steps // _PINNED_PER_BULK // run.interval_steps
+            jobs = [Planned("liquid", kelvin, fraction=x) for x in melt.bulk_fractions]
+            for job in (*jobs, Planned("solid", kelvin)):
+                bulk[job] = max(bulk.get(job, 0), run.bulk_steps, n_rows * run.interval_steps)
+            starts = [(k, 1.0) for k in range(len(run.seeds))]
+            starts += [(0, factor) for factor in settings.pin.control_kappas]
+            pinned += [Planned("pinned", kelvin, k, melt.fraction, x, steps) for k, x in starts]
+    return [*(replace(job, steps=steps) for job, steps in bulk.items()), *pinned]
 
 
 @dataclass(frozen=True)
@@ -161,6 +187,7 @@ class Job(Restorable):
     force_field: str = ""  # fingerprint of the commands of LAMMPS, if the job has one
     is_alloy: bool = False  # its crystal is a random alloy
     needs_centring: bool = False  # a member or a script drove it, in place of the mean
+    side: int = 0  # it began with more (1) or less (−1) crystal than its bias holds; 0: not known
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
@@ -180,6 +207,10 @@ class Job(Restorable):
     @property
     def name(self) -> str:
         return Path(self.folder).name
+
+    @property
+    def is_fourier_mode(self) -> bool:
+        return self.order_parameter.startswith("rhok ")
 
     @property
     def n_frames(self) -> int:

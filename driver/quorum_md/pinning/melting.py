@@ -16,7 +16,6 @@ from ..averages.free_energy import FreeEnergies, free_energies
 from ..averages.melting import MeltingPoint, excess_scatter, least_squares
 from ..averages.melting import melting_point as fit_melting_point
 from ..averages.member_lines import Shifts, add_shifts, measure_enthalpy_shifts
-from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..base.arrays import Array
 from ..base.reasons import (
     Kind,
@@ -45,6 +44,11 @@ from .bulk import (
     pinned_run,
 )
 from .jobs import Job
+from .mobility import judge_mobility
+
+# Standard error of Δμ that the size of the box leaves, in kT of the whole box. Lennard-Jones boxes
+# of 768 and 2304 atoms melt 0.65 and 0.24 % above the published value, which is 7 and 8 kT.
+SIZE_ERROR_KT = 6.0
 
 
 @dataclass(frozen=True)
@@ -88,6 +92,13 @@ class Point(WithReasons):
     seeds: Scatter = Scatter()
     reason_details: list[Reason] = field(default_factory=list)  # reasons for doubt
     _enthalpy_shifts: Shifts | None = None  # δh of the members on melting; known if `shift` is
+    is_scout: bool = False  # a goal has only used it to find the temperature
+
+    @property
+    def size_error_eV(self) -> float:
+        """The standard error of Δμ that is due to the size of the box."""
+        job = self.runs[0].job
+        return SIZE_ERROR_KT * job.kT_eV / job.n_atoms
 
     @property
     def verdict(self) -> str:
@@ -182,6 +193,16 @@ def point(
     return result
 
 
+def point_without_run(solid: Bulk, liquid: Bulk) -> Point | None:
+    """Return the state of a melt whose bulk runs leave a pinned run no chance; else None."""
+    refusal = checks.check_bulk(*phases_in_box(liquid.job, solid, liquid, ()))
+    if refusal is None:
+        return None
+    job = liquid.job
+    state = job.temperature_K, job.liquid_fraction, first_fraction(job)
+    return Point(*state, None, None, [JudgedRun(job, None, [refusal])])
+
+
 def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
     """Return a doubt for each run whose walls press too hard, or else a note on their effect."""
     effects = [(run, run.walls) for run in runs if run.walls]
@@ -262,16 +283,7 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
     result.error_eV = float(np.sqrt(weights**2 @ sigmas**2 + common**2))
     known = sigmas > 0
     result.seeds = Scatter(float((((mus - mu)[known] / sigmas[known]) ** 2).sum()), len(good) - 1)
-    independent = sum(run.q.independent for run in good)
-    if independent < INDEPENDENT_DOUBTFUL:
-        result.reason_details.append(
-            Reason(
-                Kind.SHORT_RUN,
-                f"{result.temperature_K:g} K: only {independent:.1f} independent values of Q in "
-                f"all runs (limit {INDEPENDENT_DOUBTFUL:.0f}), so that the error is uncertain",
-                "run longer",
-            )
-        )
+    result.reason_details += judge_mobility(good)
     if good[0].run.n_members > 1:
         shifts, errors = (np.array(x) for x in zip(*map(member_shifts, good), strict=True))
         error = np.sqrt(weights**2 @ errors**2)
@@ -351,6 +363,8 @@ class Branch(Restorable):
     at_melting: AtMelting | None = None  # None if bulk runs are missing
     # slope of the points minus that from the enthalpies, in standard errors; needs two temperatures
     slope_z: float | None = None
+    size_error_K: float = 0.0  # the part of the sampling error of `melting` that the box leaves
+    shortfall: str = ""  # why a run with a goal has not reached it
 
     @property
     def liquid_fraction(self) -> float | None:
@@ -359,7 +373,7 @@ class Branch(Restorable):
 
     @property
     def used(self) -> list[Point]:
-        return [p for p in self.points if p.delta_mu_eV is not None]
+        return [p for p in self.points if p.delta_mu_eV is not None and not p.is_scout]
 
     @property
     def melt_fraction(self) -> float:
@@ -372,13 +386,19 @@ def branch(points: list[Point]) -> Branch:
     used = [p for p in result.used if p.error_eV]
     if not used:
         result.reason = "every pinned run is refused, so that there is no Δμ"
+        if all(run.job.kind != "pinned" for p in points for run in p.runs):
+            result.reason = "no pinned run has begun beside this melt"
         return result
     try:
         result.melting = _melting(used, points)
     except QuorumError as error:
         result.reason = str(error)
         return result
-    _add_bulk(result, used, result.melting)
+    fit = result.melting
+    _add_bulk(result, used, fit)
+    result.size_error_K = float(np.mean([p.size_error_eV for p in used])) / fit.slope_eV_K
+    error_K = float(np.hypot(fit.statistical_error_K, result.size_error_K))
+    result.melting = replace(fit, statistical_error_K=error_K)
     return result
 
 
@@ -571,7 +591,8 @@ def liquidus(
             )
         )
     omega, omega_error = float(coefficients[-1]), scatter * float(covariance[-1, -1]) ** 0.5
+    errors_eV = np.hypot(scatter * np.sqrt(variance), np.mean([p.size_error_eV for p in points]))
     return Liquidus(
-        x_s, omega, omega_error, x, kelvin, scatter * np.sqrt(variance) / slope, model, members,
+        x_s, omega, omega_error, x, kelvin, errors_eV / slope, model, members,
         chi2, freedom, reasons,
     )  # fmt: skip

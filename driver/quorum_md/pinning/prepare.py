@@ -20,7 +20,7 @@ import numpy as np
 from ase import Atoms
 
 from ..base.arrays import Array
-from ..base.files import sha256_of
+from ..base.files import CONTINUE, sha256_of, writing
 from ..base.rank_groups import choose_ranks_per_job, list_layouts, list_machines
 from ..errors import QuorumError, QuorumWarning, warn
 from ..lammps.cells import nearest_distance
@@ -35,6 +35,7 @@ from ..structures.composition import Composition
 from ..structures.lengths import MOST_GROWTH
 from ..structures.symmetry import symmetry_of
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
+from . import surroundings
 from .crystal import Box, build_box, identity_of, scaled, with_found_lattice
 from .engines import check_script
 from .forecast import check_before_pinning
@@ -64,8 +65,11 @@ class Ready:
         }
 
 
-def make_ready(file: PinFile) -> Ready:
-    """Run all checks that need no simulation; raises `QuorumError`."""
+def make_ready(file: PinFile, scratch: Path | None = None) -> Ready:
+    """Run all checks that need no simulation; raises `QuorumError`.
+
+    A run with a goal gets the files of its order parameter in its output folder, or in `scratch`.
+    """
     settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
     if not (settings.crystal.file or settings.crystal.lattice_A):
         box = with_found_lattice(file, box)
@@ -77,6 +81,8 @@ def make_ready(file: PinFile) -> Ready:
         variable = _choose_plumed_value(file, box)
     elif order.rhok:
         variable = FourierMode((order.rhok[0], order.rhok[1], order.rhok[2]))
+    elif settings.has_goal:
+        variable = _count_crystalline_atoms(box, file.folder, scratch)
     else:
         variable = density_of(box.atoms)
     if len(settings.potential.elements) < 2 and settings.liquid.fractions:
@@ -93,6 +99,16 @@ def make_ready(file: PinFile) -> Ready:
     values = check_variable(file, box, variable)
     warn_of_unused_keys(file)
     return Ready(file, box, variable, values, _fixed(file, box, variable))
+
+
+def _count_crystalline_atoms(box: Box, folder: Path, scratch: Path | None) -> PlumedVariable:
+    """Return the default variable of a goal, whose input is kept once it is written."""
+    path = folder / surroundings.INPUT
+    if not path.exists():
+        with writing(scratch or folder, CONTINUE):
+            (scratch or folder).mkdir(parents=True, exist_ok=True)
+        path = surroundings.write_input(box.atoms, scratch or folder)
+    return named(path, "cv.morethan", "native")
 
 
 def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
@@ -373,6 +389,13 @@ def check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
         )
 
 
+def has_frozen(ready: Ready, liquid: Job) -> bool:
+    """Return whether a bulk melt has much of the order of its crystal."""
+    (crystal, disordered), q = ready.values, _q_and_std(liquid)[0]
+    is_wave = isinstance(ready.variable, FourierMode)
+    return q > _MOLTEN if is_wave else (q - disordered) / (crystal - disordered) > _LEFT_BULK
+
+
 def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
     """Refuse bulk runs that ended in the same phase, or in phases that Q does not see."""
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
@@ -392,6 +415,7 @@ def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
 
 # --- Stages of a job ------------------------------------------------------------------------------
 
+RELEASE = "release"  # the stage without a bias, at whose end a run with a goal gets its centre
 _HELD_WARMTH = 0.5  # fraction of melt_steps for warming the crystal before one half is held
 # fraction of the crystal's order that may be left after melting all of it, or its upper half
 _LEFT_BULK, _LEFT_PINNED = 0.35, 0.6
@@ -413,11 +437,14 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
     if job.kind == "pinned":
         every = run.interval_steps
         warm = max(every, int(_HELD_WARMTH * run.melt_steps) // every * every)
-        last = Stage("produce", run.production_steps, kelvin, "z", 0, kappa_eV, center, True)
+        steps = job.steps or run.production_steps
+        last = Stage("produce", steps, kelvin, "z", 0, kappa_eV, center, True)
+        release = Stage(RELEASE, warm, kelvin, "z", fresh=True)
         return [
             Stage("warm", warm, kelvin, "fixed", fresh=True),
             melting(_LEFT_PINNED, box.n_held),
             Stage("cool", run.melt_steps, kelvin, "fixed", box.n_held),
+            *([release] if ready.file.settings.has_goal else []),
             replace(last, name="equilibrate", steps=run.equilibration_steps, recorded=False,
                     fresh=True),
             last,
@@ -429,12 +456,13 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
     return [
         *([] if solid else melt),
         Stage("equilibrate", run.bulk_equilibration_steps, kelvin, shape, fresh=solid),
-        Stage("produce", run.bulk_steps, kelvin, shape, recorded=True),
+        Stage("produce", job.steps or run.bulk_steps, kelvin, shape, recorded=True),
     ]
 
 
 # --- Plan of a run --------------------------------------------------------------------------------
 
+_TIMED_K = 50.0  # if no temperature is known yet
 _STEPS = 100  # steps that `cost` times
 
 
@@ -466,7 +494,8 @@ def describe(ready: Ready) -> str:
         f"{ready.values[1]:.4g} when disordered",
         *_describe_input(ready.variable),
         f"jobs       {len(jobs)}: {len(jobs) - n_pinned} bulk, {n_pinned} pinned at "
-        f"{words(sorted({job.temperature_K for job in jobs}))} K; {_n_steps(ready)} steps\n",
+        f"{words(sorted({job.temperature_K for job in jobs}))} K; {_n_steps(ready)} steps\n"
+        if jobs else "jobs       the goal chooses them, from a first guess of the melting point\n",
     ])  # fmt: skip
 
 
@@ -495,6 +524,7 @@ def list_jobs(file: PinFile) -> str:
         status = content.get("status", "new")
         n_left += status != "done"
         lines.append(f"{number:8d}  {job.name:34s} {status:8s}  {content.get('attempt', 0)}")
+    n_left = n_left or int(not planned_jobs(file))
     step = f"{n_left} {'job is' if n_left == 1 else 'jobs are'} left: quorum pin run {file.path}"
     lines += ["", step if n_left else f"All jobs are done: quorum pin analyse {file.path}"]
     return "\n".join(lines) + "\n"
@@ -517,6 +547,11 @@ def cost(ready: Ready, world: Any) -> str:
         ranks = choose_ranks_per_job(layouts, n_pinned)
     group = world.Split(world.rank // ranks, world.rank) if world.size > 1 else world
     per_step = world.bcast(_step_s(ready, group) if world.rank < ranks else 0.0)
+    if ready.file.settings.has_goal:
+        return (
+            f"cost       {1e3 * per_step:.2f} ms per step of the crystal on {group.size} rank(s); "
+            "each melt takes 50 000 steps, and ten times that if its interfaces are slow\n"
+        )
     hours, n_groups = _n_steps(ready) * per_step / 3600, max(1, world.size // ranks)
     return (
         f"cost       {1e3 * per_step:.2f} ms per step of the crystal on {group.size} rank(s) of a "
@@ -526,7 +561,7 @@ def cost(ready: Ready, world: Any) -> str:
 
 
 def _step_s(ready: Ready, group: Any) -> float:
-    job = Planned("solid", ready.file.settings.state.first_K[0])
+    job = Planned("solid", (*ready.file.settings.state.first_K, _TIMED_K)[0])
     scratch = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None
     folder = Path(group.bcast(scratch and scratch.name))
     kind = choose_engine(ready.file)

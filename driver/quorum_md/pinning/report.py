@@ -28,10 +28,11 @@ from ..migrations.pickles import Restorable
 from ..structures.composition import Composition
 from ..units import BOLTZMANN_EV_K
 from . import melting
-from .bulk import SAME, bulk, first_fraction, fusion
-from .checks import check_bulk
+from .bulk import SAME, Bulk, bulk, first_fraction, fusion
+from .checks import Refusal, check_bulk
 from .jobs import Job, read_jobs
 from .melting import Branch, JudgedRun, Liquidus, Point
+from .plan import Plan
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -66,7 +67,8 @@ class Report(Restorable):
     @property
     def refused(self) -> list[str]:
         """A sentence for each reason of each refused run, controls too."""
-        return [s for p in (*self.points, *(p for p, _ in self.controls)) for s in p.refused]
+        points = *self.points, *(p for p, _ in self.controls)
+        return [sentence for p in points if not p.is_scout for sentence in p.refused]
 
     def next_temperature_K(self) -> float | None:
         """Temperature to run next: Newton's root, at most 5 % beyond the temperatures so far.
@@ -74,31 +76,39 @@ class Report(Restorable):
         If all runs were refused: 3 % up if boxes froze, 3 % down if they melted, otherwise None.
         """
         branch = next((b for b in self.branches if b.liquid_fraction is None), None)
-        if branch is None:
-            return None
-        if not branch.used:
-            return _away_from_refused(branch.points)
-        nearest = min(branch.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
-        T, mu = nearest.temperature_K, nearest.delta_mu_eV or 0.0
-        if branch.melting is not None:
-            root_K = branch.melting.temperature_K
-        elif nearest.fusion is not None and nearest.fusion.enthalpy_eV.value > max(0.0, -mu):
-            root_K = T - mu / ((nearest.fusion.enthalpy_eV.value + mu) / T)
-        else:
-            return None
-        kelvin = [p.temperature_K for p in branch.used]
-        return min(max(root_K, min(kelvin) * (1 - _TRUST)), max(kelvin) * (1 + _TRUST))
+        return branch and find_next_temperature_K(branch, _STEP)
 
 
-def _away_from_refused(points: list[Point]) -> float | None:
+def find_next_temperature_K(branch: Branch, step: float) -> float | None:
+    """Return `Report.next_temperature_K` of any melt; `step` is the relative one after refusals."""
+    if not branch.used:
+        return _away_from_refused(branch.points, step)
+    nearest = min(branch.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
+    T, mu = nearest.temperature_K, nearest.delta_mu_eV or 0.0
+    if branch.melting is not None:
+        root_K = branch.melting.temperature_K
+    elif nearest.fusion is not None and nearest.fusion.enthalpy_eV.value > max(0.0, -mu):
+        root_K = T - mu / ((nearest.fusion.enthalpy_eV.value + mu) / T)
+    else:
+        return None
+    kelvin = [p.temperature_K for p in branch.used]
+    return min(max(root_K, min(kelvin) * (1 - _TRUST)), max(kelvin) * (1 + _TRUST))
+
+
+def _away_from_refused(points: list[Point], step: float) -> float | None:
     """A temperature above those at which boxes froze, and below those at which they melted."""
-    kinds = {p.temperature_K: {x.kind for r in p.runs for x in r.refused} for p in points}
+    kinds = {p.temperature_K: {_name_event(x) for r in p.runs for x in r.refused} for p in points}
     froze = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
     melted = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
     if melted == math.inf:
-        return froze * (1 + _STEP) or None
+        return froze * (1 + step) or None
     between = (froze + melted) / 2 if froze < melted else None
-    return between if froze else melted * (1 - _STEP)
+    return between if froze else melted * (1 - step)
+
+
+def _name_event(refusal: Refusal) -> str:
+    """Return the kind of a refusal, or "froze" or "melted" if it is a bulk run that has done so."""
+    return next((x for x in ("froze", "melted") if refusal.numbers.get(x)), refusal.kind)
 
 
 def _of_crystal(branch: Branch, x_s: float) -> bool:
@@ -122,35 +132,43 @@ def analyse(
     expect(good, "lateral stress", stress_GPa, "a positive finite number of GPa")
     jobs = read_jobs(folder)
     pinned = [job for job in jobs if job.kind == "pinned"]
-    if not pinned:
+    plan = Plan.read(Path(folder))
+    if not (pinned or (plan.melts and jobs)):
         raise QuorumError(
             f"{folder}: has recorded no pinned run, only bulk ones; run `quorum pin run`"
         )
-    kelvins = {job.temperature_K for job in pinned}
     bulks = {
         (job.kind, job.temperature_K, job.liquid_fraction): bulk(job, discard)
         for job in jobs
-        if job.kind != "pinned" and job.temperature_K in kelvins and job.n_frames > 1
+        if job.kind != "pinned" and job.n_frames > 1
     }
     # by composition of the melt, temperature and control
     groups: dict[tuple[float | None, float, str], list[Job]] = defaultdict(list)
     for job in pinned:
         groups[job.liquid_fraction, job.temperature_K, job.control].append(job)
-    points = {}
-    for key in sorted(groups, key=lambda key: (-1.0 if key[0] is None else key[0], *key[1:])):
+    points = _list_melts_without_runs(bulks, {*groups}, plan)
+    for key in groups:
         x, T, _ = key
         melts = [run for (kind, t, _), run in bulks.items() if (kind, t) == ("liquid", T)]
         solid, liquid = bulks.get(("solid", T, None)), bulks.get(("liquid", T, x))
         points[key] = melting.point(
             groups[key], solid, liquid, melts, discard=discard, stress_GPa=stress_GPa
         )
-    common = melting.scatter(p for (_, _, control), p in points.items() if not control)
+    order = sorted(points, key=lambda key: (-1.0 if key[0] is None else key[0], *key[1:]))
+    points = {key: points[key] for key in order}
+    for (x, T, _), p in points.items():
+        own = plan.find(x)
+        p.is_scout = bool(own) and T != own.temperatures_K[-1]
+    common = melting.scatter(p for key, p in points.items() if not (key[2] or p.is_scout))
     points = {key: melting.widened(p, common) for key, p in points.items()}
     usual = {(x, T): p for (x, T, control), p in points.items() if not control}
     branches = [
         melting.branch([p for (x, _), p in usual.items() if x == melt])
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
+    for branch in branches:
+        branch.shortfall = own.ending if (own := plan.find(branch.liquid_fraction)) else ""
+    pinned = pinned or jobs
     probed = read_probed_frame(Path(folder))
     branches = [_with_models(branch, pinned[0].models) for branch in branches]
     if faults := judge_faults(probed.probe.faults if probed else ()):
@@ -159,12 +177,13 @@ def analyse(
     counts = {element: n for element, n in crystal.counts.items() if n}
     x_s = first_fraction(crystal)
     # Δh of the crystal in its own melt, at temperatures without a pinned run in that melt
+    kelvins = {job.temperature_K for job in pinned}
     known = {p.temperature_K for b in branches if _of_crystal(b, x_s) for p in b.points}
     fusions = []
     for (kind, T, _), melt in bulks.items():
         solid = bulks.get(("solid", T, None))
         own = kind == "liquid" and abs(first_fraction(melt.job) - x_s) < SAME
-        if own and solid and T not in known and not check_bulk(solid, melt):
+        if own and solid and T in kelvins - known and not check_bulk(solid, melt):
             fusions.append(fusion(solid, [(melt, 1.0)]))
             known.add(T)
     n_members = max(job.n_members for job in pinned)
@@ -180,6 +199,24 @@ def analyse(
     )
 
 
+def _list_melts_without_runs(
+    bulks: dict[tuple[str, float, float | None], Bulk],
+    pinned: set[tuple[float | None, float, str]],
+    plan: Plan,
+) -> dict[tuple[float | None, float, str], Point]:
+    """Return the states that their bulk runs rule out, of melts that have no other pinned run."""
+    points = {}
+    for (kind, T, x), liquid in bulks.items():
+        own = plan.find(x)
+        has_others = any(key[0] == x for key in pinned)
+        is_sought = bool(own and T in own.temperatures_K) if plan.melts else not has_others
+        solid = bulks.get(("solid", T, None))
+        if kind == "liquid" and solid and is_sought and (x, T, "") not in pinned:
+            if point := melting.point_without_run(solid, liquid):
+                points[x, T, ""] = point
+    return points
+
+
 def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
     """A branch whose melting point names its committee."""
     if branch.melting is None:
@@ -191,7 +228,6 @@ def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
 # --- Text -----------------------------------------------------------------------------------------
 
 _NEAR = 0.005  # a T_m within this relative distance of the runs does not count as extrapolated
-_FEW_ATOMS = 2000  # below this number, the size of the box may shift T_m
 _AGREES = 2.5  # standard errors between slopes of the points and the enthalpies
 _EVERY = 6  # table and figure show every sixth point of the liquidus
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
@@ -201,7 +237,9 @@ def lines(report: Report) -> list[str]:
     """The text of `quorum pin analyse`."""
     text: list[str] = []
     for branch in report.branches:
-        text += [*_table(report, branch), *melting_lines(report, branch), ""]
+        text += [*_table(report, branch), *melting_lines(report, branch)]
+        text += _wrapped(branch.shortfall and f"the goal is not reached: {branch.shortfall}")
+        text.append("")
     if report.liquidus is not None:
         text += [*_liquidus_lines(report, report.liquidus), ""]
     if report.controls:
@@ -242,17 +280,19 @@ def _delta_mu(p: Point) -> str:
 
 
 def _table(report: Report, branch: Branch) -> list[str]:
-    rows = ["# T/K    Δμ/meV per atom  ± sampling   by bulk runs   runs   independent values of Q"]
-    rows[0] += "   verdict"
+    rows = ["# T/K    Δμ/meV per atom  ± sampling   ± box   by bulk runs   runs"]
+    rows[0] += "   independent values of Q   verdict"
     if branch.liquid_fraction is not None:
         melt = f"# melt: {branch.melt_fraction:.3f} {report.elements[0]}"
         rows.insert(0, f"{melt} (crystal: {report.solid_fraction:.3f})")
     for p, by_bulk in zip(branch.points, branch.by_bulk_eV, strict=True):
         bulk = f"{1e3 * by_bulk:.3f}" if np.isfinite(by_bulk) else "-"
         count = f"{len(p.good)} of {len(p.runs)}"
-        row = f"{p.temperature_K:8.1f} {_delta_mu(p):27} {bulk:>12} {count:>9}"
+        of_box = "" if p.delta_mu_eV is None else f"{1e3 * p.size_error_eV:.2g}"
+        row = f"{p.temperature_K:8.1f} {_delta_mu(p):27} {of_box:>7} {bulk:>14} {count:>9}"
         if p.delta_mu_eV is not None:
-            row += f" {sum(run.q.independent for run in p.good):12.0f}{'':16}{p.verdict}"
+            row += f" {sum(run.q.independent for run in p.good):12.0f}{'':16}"
+            row += "search" if p.is_scout else p.verdict
         rows.append(row)
     return rows
 
@@ -292,17 +332,17 @@ def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
 
 
 def caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
-    """Sentences on errors that no error bar includes: extrapolation, and the size of the box."""
+    """Sentences on extrapolation, and on the size of the box."""
     caveats, kelvins, T = [], [p.temperature_K for p in branch.used], fit.temperature_K
     low, high = min(kelvins), max(kelvins)
     if max(low - T, T - high) > max(2 * fit.statistical_error_K, _NEAR * T):
         span = f"{low:g} K" if low == high else f"{low:g} to {high:g} K"
         caveats.append(f"extrapolated from pinned runs at {span}; add one at {T:.0f} K")
-    n_atoms = branch.used[0].runs[0].job.n_atoms
-    if n_atoms < _FEW_ATOMS:
+    if branch.size_error_K > fit.statistical_error_K / 2:
+        n_atoms = branch.used[0].runs[0].job.n_atoms
         caveats.append(
-            f"from {n_atoms} atoms: T_m still depends on the size of the box (the shift falls as "
-            "1/N), which none of these errors includes; repeat it in a larger box and folder"
+            f"the error includes {branch.size_error_K:.2g} K for the size of the box, which falls "
+            f"as one over its {n_atoms} atoms"
         )
     return caveats
 
@@ -369,7 +409,7 @@ def _melting_point(report: Report, fit: MeltingPoint | None) -> dict[str, Any] |
 
 def _branch(report: Report, branch: Branch) -> dict[str, Any]:
     points = zip(branch.points, branch.by_bulk_eV, strict=True)
-    return _named(branch, "liquid_fraction melt_fraction slope_z") | {
+    return _named(branch, "liquid_fraction melt_fraction slope_z size_error_K shortfall") | {
         "melting": _melting_point(report, branch.melting),
         "no_melting_point": branch.reason,
         "at_melting": branch.at_melting and asdict(branch.at_melting),
@@ -378,7 +418,8 @@ def _branch(report: Report, branch: Branch) -> dict[str, Any]:
 
 
 def _point(p: Point) -> dict[str, Any]:
-    names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV verdict"
+    names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV size_error_eV"
+    names += " verdict is_scout"
     return _named(p, names) | {
         **reasons_for_json(p.all_reasons),
         "fusion": p.fusion and asdict(p.fusion),
@@ -459,5 +500,8 @@ def _draw_liquidus(ax: Axes, report: Report) -> None:
             look: dict[str, Any] = {"color": DARK, "label": "one melt ± sampling"}
             model_K = None if fit else [root.model_error_or_bound]  # otherwise the curve shows it
             draw_errors(ax, *at, model_K, verdicts=[root.verdict], **look)
+        else:
+            label = "melt without a result"
+            ax.axvline(branch.melt_fraction, color=DARK, lw=0.6, ls="--", label=label)
     ax.axvline(report.solid_fraction, color=GREY, ls=":", label="crystal")
     ax.set(xlabel=f"fraction of {report.elements[0]} in the melt", ylabel="$T$ / K")

@@ -17,13 +17,18 @@ from ase import Atoms
 
 from ..base.checks import nearest
 from ..base.crashes import crash_as_error
-from ..base.files import STOPPED, GrowingFile, write_atomically
+from ..base.files import STOPPED, GrowingFile, OutOfTime, write_atomically
 from ..base.progress_log import Listener, listening, logger
-from ..base.rank_groups import Groups, choose_ranks_per_job
+from ..base.rank_groups import Groups, choose_ranks_per_job, split_alone, wait_for_all
 from ..errors import QuorumError, progress
+from ..units import thermal_energy_eV
+from . import report as analysis
+from .as_phases import find_crystal
 from .bulk import bulk
 from .crystal import with_composition
+from .first_guess import guess_melting_K
 from .forecast import check_before_pinning, list_warnings
+from .goal import advance
 from .input import read_pin
 from .ipi_with_lammps import choose_engine
 from .jobs import (
@@ -43,12 +48,15 @@ from .jobs import (
     temperatures,
 )
 from .melting import point
+from .plan import MeltPlan, Plan
 from .prepare import (
     HEAD,
+    RELEASE,
     Ready,
     check_plugin,
     choose_bias,
     count_most_ranks,
+    has_frozen,
     make_ready,
     stages,
     two_phases,
@@ -60,6 +68,9 @@ _NEAR = 0.005  # default relative tolerance of "find"
 # a crystal that does not melt is heated further by this factor, at most so many times
 _HOTTER, _MOST_REHEATS = 1.3, 4
 _RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
+_START_WIDTHS = 2.5  # distance of Q from the centre at the start of a run with a goal, in √(kT/κ)
+_FROZEN = "the melt has frozen"
+_CENTRAL = 0.33, 0.67  # part of the way from melt to crystal within which that centre lies
 _CRASHED = (
     "LAMMPS has crashed, as when an atom flies off; finished blocks are kept, so resume with the "
     "same command, and if it crashes again, start anew with a shorter timestep, a lower melt_K or "
@@ -76,14 +87,15 @@ class _JobRun:
     def __init__(self, workflow: Workflow, folder: JobFolder, at: Checkpoint) -> None:
         self.workflow, self.folder, self.at = workflow, folder, at
         job, settings = folder.job, workflow.settings
-        bulk, kappa, center = workflow.bulk(job), None, None
+        bulk, kappa, center, side = workflow.bulk(job), None, None, 0
         if job.kind == "pinned":
             stored = folder.content() if workflow.root else {}
             kappa, center = stored.get("kappa_eV"), stored.get("center")
             if workflow.root and center is None:
                 kappa, center, _ = choose_bias(workflow.ready, bulk, job.factor)
                 workflow._check_before(job, kappa, center, starts=True)
-            kappa, center = workflow.group.bcast((kappa, center))
+            kappa, center, side = workflow.group.bcast((kappa, center, stored.get("side", 0)))
+            self._q_ends = sorted(float(phase["q"].mean()) for phase in bulk)
         self.stages = stages(workflow.ready, job, kappa or 0.0, center or 0.0)
         self.atoms = self._start(bulk)
         symbols = np.array(self.atoms.symbols)
@@ -101,6 +113,8 @@ class _JobRun:
             "steps": self.stages[-1].steps,
             "seed": settings.run.seeds[job.number],
         }
+        if side:
+            self.about["side"] = side
         variable, group = workflow.ready.variable, workflow.group
         if not is_of_earlier_release(workflow.file.folder):
             self.about["walls"] = [str(wall) for wall in variable.walls]
@@ -152,7 +166,11 @@ class _JobRun:
         """Run some steps of a stage, and write a checkpoint."""
         at, place, workflow = self.at, self.folder.path, self.workflow
         stage, run = self.stages[at.stage], workflow.settings.run
-        stage = replace(stage, temperature_K=stage.temperature_K * _HOTTER**at.hotter)
+        # a melt that has frozen in an earlier attempt may have kept some of its order
+        n_reheats = at.hotter + at.attempt * (
+            stage.order is not None and self.about["kind"] == "liquid"
+        )
+        stage = replace(stage, temperature_K=stage.temperature_K * _HOTTER**n_reheats)
         seed, first = self._seed(at.block + 1), at.done == 0
         n_members, timestep_fs = self.engine.open(stage, place / at.state, seed, first)
         if workflow.root:
@@ -208,6 +226,8 @@ class _JobRun:
         """Go to the next stage, or repeat this one hotter if the crystal has not melted."""
         at, order, q = self.at, stage.order, 0.0
         at.done = 0
+        if stage.name == RELEASE and self.workflow.settings.pin.center is None:
+            self._choose_side(float(self.engine.row()[ROW.index("q")]))
         if order is not None:
             q = float(self.engine.row()[ROW.index("q")])
         if order is None or (q - order) * (stage.order_from - order) < 0:
@@ -219,6 +239,17 @@ class _JobRun:
                 f"{self.folder.job.name}: not molten at {stage.temperature_K:.0f} K: Q is {q:.4g}, "
                 f"expected beyond {order:.4g}; give a higher melt_K or more melt_steps"
             )
+
+    def _choose_side(self, q: float) -> None:
+        """Put the centre beside the present Q: below it for every other seed, else above it."""
+        job, kappa_eV = self.folder.job, self.about["kappa_eV"]
+        width = (thermal_energy_eV(job.temperature_K) / kappa_eV) ** 0.5
+        limits = np.interp(_CENTRAL, (0, 1), self._q_ends)
+        center = float(np.clip(q - (-1) ** job.number * _START_WIDTHS * width, *limits))
+        self.about |= {"center": center, "side": int(np.sign(q - center))}
+        self.stages = stages(self.workflow.ready, job, kappa_eV, center)
+        if self.workflow.root:
+            self.folder.write(self.folder.content() | self.about)
 
 
 class Workflow(Groups):
@@ -271,8 +302,8 @@ class Workflow(Groups):
         content, job = folder.content(), folder.job
         attempt, refused = int(content["attempt"]), list(content["refused"])
         if job.kind == "pinned":
-            fractions = (None, *self.settings.liquid.fractions)
-            melts = [Planned("liquid", job.temperature_K, fraction=x) for x in fractions]
+            melts = [x for x in planned_jobs(self.file) if x.kind == "liquid"]
+            melts = [x for x in melts if x.temperature_K == job.temperature_K]
             places = [JobFolder(self.file.folder, x) for x in melts]
             done = [bulk(read_job(x.path)) for x in places if x.status() == "done"]
             solid, liquid = map(bulk, self.bulk(job))
@@ -288,6 +319,14 @@ class Workflow(Groups):
                     folder.begin_again(at)
                     logger.info(f"{job.name}: starts again from the molten half")
                     return at
+        elif job.kind == "liquid" and attempt + 1 < self.settings.run.attempts:
+            if has_frozen(self.ready, read_job(folder.path)):
+                refused.append({"attempt": attempt, "kinds": ["froze"], "evidence": _FROZEN})
+                folder.write({**content, "status": "failed", "reason": _FROZEN})
+                at = Checkpoint(attempt=attempt + 1, refused=refused)
+                folder.begin_again(at)
+                logger.info(f"{job.name}: {_FROZEN}; starts again from a hotter melt")
+                return at
         folder.write({**content, "status": "done", "refused": refused})
         return None
 
@@ -310,6 +349,8 @@ class Workflow(Groups):
             prepare: end when the bulk phases have run and the bias is chosen.
         """
         with self.stop:
+            if self.settings.has_goal:
+                self._begin_goal()
             while True:
                 jobs = planned_jobs(self.file)
                 pinned = [job for job in jobs if job.kind == "pinned"]
@@ -323,9 +364,28 @@ class Workflow(Groups):
                     return 0
                 if not self._phase([j for j in pinned if replace(j, number=0) not in refused]):
                     return STOPPED
-                more = self.settings.state.temperatures_K == "find" and is_root and self._newton()
-                if not self.world.bcast(more):
+                if not self.world.bcast(is_root and self._plan_more()):
                     return 0
+
+    def _begin_goal(self) -> None:
+        """Write the first temperature of a run with a goal, unless it has one."""
+        alone = split_alone(self.world)
+        if self.world.rank == 0 and not Plan.read(self.file.folder).melts:
+            known = self.settings.state.first_K
+            kelvin = known[0] if known else guess_melting_K(self.file, self.ready.box, alone)
+            logger.info(f"beginning at {kelvin:g} K")
+            first = MeltPlan(None, (kelvin,), (self.settings.run.production_steps,))
+            Plan([first], self.settings.goal.error_K).write(self.file.folder)
+        wait_for_all(self.world)
+
+    def _plan_more(self) -> bool:
+        """Let the search or the goal add jobs; return False if it asks for none."""
+        if not self.settings.has_goal:
+            return self.settings.state.temperatures_K == "find" and self._newton()
+        plan = replace(Plan.read(self.file.folder), error_K=self.settings.goal.error_K)
+        has_more = advance(plan, self.settings, analysis.analyse(self.file.folder))
+        plan.write(self.file.folder)
+        return has_more
 
     def only(self, name: str) -> int:
         """Run one job, by name or by its number in `list_jobs`; return the exit code."""
@@ -365,7 +425,7 @@ class Workflow(Groups):
             except QuorumError as error:
                 refused[job] = error
                 lines.append(f"# left out: {job.name}: {error}")
-        if refused and len(refused) == len(jobs):
+        if refused and len(refused) == len(jobs) and not self.settings.has_goal:
             raise refused[jobs[0]]
         text = "\n".join(lines) + "\n"
         path = self.file.folder / PREPARED
@@ -387,10 +447,8 @@ class Workflow(Groups):
 
     def _newton(self) -> bool:
         """Add the next temperature; False if the melting point is found, or cannot be found."""
-        from .report import analyse
-
         state, known = self.settings.state, temperatures(self.file)
-        kelvin = analyse(self.file.folder).next_temperature_K()
+        kelvin = analysis.analyse(self.file.folder).next_temperature_K()
         if kelvin is None:
             logger.info("no further temperature can be chosen; see pin analyse")
             return False
@@ -435,7 +493,14 @@ def run(
     crash = file.error("potential", "LAMMPS has crashed in its trial; check it with lmp alone")
     # paths in scripts begin in the folder of the run file
     with listening(report), contextlib.chdir(file.root), crash_as_error(crash):
-        workflow = Workflow(make_ready(file), world, began)
+        try:
+            file = find_crystal(file, file.folder, world, began or time.monotonic())
+        except OutOfTime:
+            return STOPPED
+        # the first rank goes ahead, as it may write the files of the order parameter
+        ready = [make_ready(file)] if world.rank == 0 else []
+        wait_for_all(world)
+        workflow = Workflow(ready[0] if ready else make_ready(file), world, began)
         if world.rank == 0:
             probed = check_folder(workflow.ready)
             probed.write(file.folder)

@@ -23,9 +23,9 @@ from ...lammps.cells import nearest_distance
 from ...lammps.plain_run import Limits, PlainRun
 from ...lammps.potential import force_field_of_model
 from ...lammps.stability import change_in_trajectory
+from ...lammps.superheating import guess_by_superheating_K, guess_of_melting_K
 from ...models import Potential
 from ...phases.sampling.box import timestep_fs
-from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.phase import Phase
 from ...phases.system.system import System
 from ...structures.trajectory import Trajectory
@@ -48,10 +48,7 @@ OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest 
 _RETRY = 1.15  # factor on the temperature of a run that has left its phase
 _LEAST_TRIES = 3
 _SWELLING = 0.7  # relative change of the volume at which a run is halted
-_CLOSEST = 0.6  # least distance in a structure to label, over the least one in the crystals
-# In so short a run a small crystal melts at about this factor on its melting point. The search for
-# that limit takes steps of the first factor, and ends within the second.
-_SUPERHEATING, _STRIDE_UP, _RESOLUTION, _MOST_STRIDES = 1.28, 1.3, 1.08, 6
+_CLOSEST = 0.6
 
 
 class Outcome(NamedTuple):
@@ -249,17 +246,11 @@ class ShortRuns:
     def _guess_K(self, number: int, static: Static, guess_K: float, seed: int) -> float:
         phase, pressure_GPa = static.phase, self.cells.system.pressures_GPa[0]
         atoms = self.cells.sites(phase, static.fraction, pressure_GPa, np.random.default_rng(seed))
-        held_K, lost_K, kelvin = 0.0, np.inf, _SUPERHEATING * guess_K / np.sqrt(_STRIDE_UP)
-        for _ in range(_MOST_STRIDES + 2):
-            if self._run(f"limit-{number}", phase, atoms, kelvin, pressure_GPa, seed).has_held:
-                held_K = kelvin
-            else:
-                lost_K = kelvin
-            kelvin = np.sqrt(held_K * lost_K) if held_K else lost_K / _STRIDE_UP
-            kelvin = min(kelvin, held_K * _STRIDE_UP) if held_K else kelvin
-            if lost_K < _RESOLUTION * held_K:
-                break
-        return float(f"{kelvin / _SUPERHEATING:.3g}")
+
+        def has_held(kelvin: float) -> bool:
+            return self._run(f"limit-{number}", phase, atoms, kelvin, pressure_GPa, seed).has_held
+
+        return guess_by_superheating_K(has_held, guess_K)
 
 
 def find_outer_meltings_K(statics: Sequence[Static], guesses_K: Sequence[float]) -> list[float]:

@@ -13,11 +13,11 @@ from ase import Atoms
 from ...base.checks import duration_words
 from ...base.launch import settle_ranks
 from ...base.progress_log import logger
+from ...lammps.superheating import guess_of_melting_K
 from ...models import load_potential
 from ...models.dft.code import name_method
 from ...models.dft.reference import LEAST_TRAINING_K, PERFECT, Reference, describe_spin
 from ...phases.output.report import list_box_warnings
-from ...phases.system.guess import guess_of_melting_K
 from ...phases.system.selection import Search
 from ...structures.read import read_frames
 from ...verification.single_points import BatchPlan

@@ -15,13 +15,13 @@ from ...base.reasons import Kind, kind_of
 from ...diagram.boundaries.missed import extrapolate_crossing
 from ...diagram.domain import RUNG
 from ...diagram.free_energy import FreeEnergy
+from ...lammps.superheating import guess_of_melting_K
 from ..fit.columns import TOO_HOT
 from ..fit.fitted_diagram import FittedDiagram
 from ..fit.free_energy import PhaseFit
 from ..fit.phase_runs import PhaseRuns
 from ..system.choices import Choices, read_choices, write_choices
 from ..system.grid import nearest_rung_K, temperatures
-from ..system.guess import guess_of_melting_K
 from ..system.system import System
 from .ends import ROOM
 from .near_hull import OpenEnd

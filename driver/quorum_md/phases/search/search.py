@@ -23,6 +23,7 @@ from ...base.reasons import Problem
 from ...diagram.boundaries.hull import measure_above_hull_eV
 from ...errors import QuorumError
 from ...lammps.cells import IS_ORDERED, read_cell, read_magnetic_cell, sites_of
+from ...lammps.superheating import guess_of_melting_K
 from ...migrations.phases import restore_search
 from ...structures.labels import digest_of
 from ...structures.read import read_frames
@@ -30,7 +31,6 @@ from ...structures.symmetry import LATTICES, name_lattice, symmetry_of
 from ...structures.write import write_frames
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA
 from ..system.choices import read_choices
-from ..system.guess import guess_of_melting_K
 from ..system.input import PhasesFile, SearchTable, read_phases
 from ..system.observed import AMBIENT_GPA, is_observed
 from ..system.prototypes import elements_in, fits, prototypes_of

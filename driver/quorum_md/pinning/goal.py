@@ -1,0 +1,178 @@
+"""The decisions of a run with a goal: where each melt is pinned next, and for how long.
+
+The crystal's own melt comes first, and every other one starts from its neighbour. Short runs find
+the temperature by Newton's method. Those at the last temperature then grow until the goal is met.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+import numpy as np
+
+from ..base.progress_log import logger
+from ..base.reasons import Kind
+from ..units import BOLTZMANN_EV_K
+from .input import PinInput
+from .melting import Branch, Point, ideal
+from .plan import MeltPlan, Plan
+from .report import Report, find_next_temperature_K
+
+DEFAULT_ERROR = 0.01  # relative
+_NEAR = 0.04  # relative distance of the root from the runs, which their enthalpies bridge
+_LONGEST_STEP = 0.12  # relative, from one temperature to the next
+_GROWTHS = 1.4, 3.0  # least and largest factor on the length of a run
+_LEAST_ROOM = 0.3  # part of the goal that the sampling aims at, if the box leaves less
+_TOO_SHORT = {"short", "drift", "variance"}  # refusals that a longer run may cure
+_SLOW = Kind.SHORT_RUN, Kind.RUNS_DISAGREE
+
+
+def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
+    """Add to a plan what the results so far ask for; return False if that is nothing."""
+    branches = {x.liquid_fraction: x for x in report.branches}
+    is_changed = False
+    settled = {}  # the branches whose temperature is found, or cannot be
+    for melt in (x for x in plan.melts if x.fraction in (None, *settings.liquid.fractions)):
+        n_temperatures = len(melt.temperatures_K)
+        if not any(
+            p.temperature_K == melt.temperatures_K[-1] for p in _list_points(branches, melt)
+        ):
+            melt.ending = (
+                f"no pinned run can begin at {melt.temperatures_K[-1]:g} K; see prepared.dat"
+            )
+            continue
+        is_changed |= _advance_melt(melt, branches[melt.fraction], settings)
+        if len(melt.temperatures_K) == n_temperatures:
+            settled[melt.fraction] = branches[melt.fraction]
+    for melt in _begin_neighbours(plan, settings, settled, report):
+        plan.melts.append(melt)
+        is_changed = True
+    return is_changed
+
+
+def _list_points(branches: dict[float | None, Branch], melt: MeltPlan) -> list[Point]:
+    return branches[melt.fraction].points if melt.fraction in branches else []
+
+
+def name_melt(fraction: float | None) -> str:
+    return "the crystal's melt" if fraction is None else f"the melt at x = {fraction:g}"
+
+
+def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
+    """Give a melt longer runs or another temperature; return False if it has ended."""
+    last = next(p for p in branch.points if p.temperature_K == melt.temperatures_K[-1])
+    kinds = {refusal.kind for run in last.runs for refusal in run.refused}
+    fit = branch.melting
+    melt.ending = ""
+    root_K = _estimate_root_K(last)
+    # a root within its error of the runs may be there
+    reach_K = _NEAR * last.temperature_K + (2 * fit.sampling_error if fit else 0.0)
+    if kinds and kinds <= _TOO_SHORT and not (root_K and _is_far(last, root_K)):
+        return _extend(melt, settings, 2.0, "its runs are too short for their interfaces")
+    if fit is None or not last.good or abs(fit.mean - last.temperature_K) > reach_K:
+        return _move(melt, branch, last, settings)
+    goal_K = settings.goal.error_K or DEFAULT_ERROR * fit.mean
+    noise_K = math.sqrt(max(fit.sampling_error**2 - branch.size_error_K**2, 0))
+    room_K = math.sqrt(max(goal_K**2 - branch.size_error_K**2, (_LEAST_ROOM * goal_K) ** 2))
+    state = f"{fit.mean:.5g} ± {fit.sampling_error:.2g} K, goal {goal_K:.2g}"
+    is_slow = any(reason.kind in _SLOW for reason in fit.reason_details)
+    if noise_K > room_K or is_slow:
+        return _extend(melt, settings, 1.1 * (noise_K / room_K) ** 2, state)
+    if abs(fit.mean - last.temperature_K) > _NEAR * last.temperature_K:
+        return _move(melt, branch, last, settings)
+    if fit.sampling_error > goal_K:
+        melt.ending = f"its box alone leaves {branch.size_error_K:.2g} K; give [run] more atoms"
+    return False
+
+
+def _estimate_root_K(point: Point) -> float | None:
+    """Return Newton's root from the runs of a point, even if they are too short to count."""
+    values_eV = [run.mean.delta_mu_eV for run in point.runs if run.mean]
+    if not (values_eV and point.fusion):
+        return None
+    enthalpy_eV = point.fusion.enthalpy_eV.value
+    delta_mu_eV = max(float(np.mean(values_eV)), -enthalpy_eV / 2)
+    return point.temperature_K * enthalpy_eV / (enthalpy_eV + delta_mu_eV)
+
+
+def _is_far(point: Point, root_K: float) -> bool:
+    """Return whether all runs of a point put the root far away, whichever side they began on."""
+    roots_K = [
+        _estimate_root_K(Point(**vars(point) | {"runs": [run]})) or root_K for run in point.runs
+    ]
+    distances = np.array(roots_K) / point.temperature_K - 1
+    return bool(distances.min() > _NEAR or distances.max() < -_NEAR)
+
+
+def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bool:
+    run = settings.run
+    wanted = min(float(np.clip(factor, *_GROWTHS)) * melt.steps[-1], settings.goal.most_steps)
+    steps = math.ceil(wanted / run.interval_steps) * run.interval_steps
+    if steps <= melt.steps[-1]:
+        melt.ending = f"its runs have {melt.steps[-1]} steps; raise most_steps in [goal]"
+        return False
+    melt.steps = *melt.steps[:-1], steps
+    logger.info(f"{name_melt(melt.fraction)}: {state}; continuing to {steps} steps")
+    return True
+
+
+def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bool:
+    kinds = {refusal.kind for run in last.runs for refusal in run.refused}
+    kelvin = _estimate_root_K(last) if last.good or kinds <= _TOO_SHORT else None
+    kelvin = (
+        kelvin or _leave_one_phase_K(last) or find_next_temperature_K(branch, _LONGEST_STEP / 2)
+    )
+    if kelvin is None:
+        melt.ending = "no further temperature can be chosen"
+        return False
+    ends_K = last.temperature_K * (1 + _LONGEST_STEP * np.array([-1, 1]))
+    kelvin = round(float(np.clip(kelvin, *ends_K)), 1)
+    if kelvin in melt.temperatures_K or len(melt.temperatures_K) >= settings.state.at_most:
+        melt.ending = f"the next temperature would be {kelvin:g} K; raise at_most in [state]"
+        return False
+    melt.temperatures_K += (kelvin,)
+    melt.steps += (settings.run.production_steps,)
+    logger.info(f"{name_melt(melt.fraction)}: next temperature {kelvin:g} K")
+    return True
+
+
+def _leave_one_phase_K(point: Point) -> float | None:
+    """Return another temperature if both bulk runs of a point have ended in the same phase."""
+    for refusal in (x for run in point.runs for x in run.refused if "q_solid" in x.numbers):
+        job = point.runs[0].job
+        # Q counts crystalline atoms, or is the root of their number
+        crystal = job.n_atoms**0.5 if job.is_fourier_mode else job.n_atoms
+        has_melted = refusal.numbers["q_solid"] < crystal / 4
+        return point.temperature_K * (1 - _LONGEST_STEP if has_melted else 1 + _LONGEST_STEP)
+    return None
+
+
+def _begin_neighbours(
+    plan: Plan, settings: PinInput, settled: dict[float | None, Branch], report: Report
+) -> Iterator[MeltPlan]:
+    """Yield the first runs of each melt whose neighbour towards the crystal is settled."""
+    x_s = report.solid_fraction
+    fractions = settings.liquid.fractions
+    for x in (x for x in fractions if plan.find(x) is None):
+        inner = [y for y in fractions if 0 <= (y - x_s) / (x - x_s or math.inf) < 1 and y != x]
+        chain = [*sorted(inner, key=lambda y: abs(y - x)), None]
+        if chain[0] not in settled:
+            continue
+        known = (settled[y] for y in chain if y in settled and settled[y].melting)
+        neighbour = next(known, None)
+        if neighbour is None:
+            kelvin = plan.melts[0].temperatures_K[-1]
+        else:
+            kelvin = _extrapolate_K(neighbour, x, x_s)
+        logger.info(f"{name_melt(x)}: beginning at {kelvin:g} K")
+        yield MeltPlan(x, (kelvin,), (settings.run.production_steps,))
+
+
+def _extrapolate_K(neighbour: Branch, x: float, x_s: float) -> float:
+    """Return the liquidus at x from that of another melt, as for an ideal solution."""
+    assert neighbour.melting is not None
+    fractions = np.clip([neighbour.melt_fraction, x], 0.01, 0.99)
+    entropy_eV_K = -BOLTZMANN_EV_K * np.diff(ideal(fractions, x_s))[0]
+    slope_eV_K = neighbour.melting.slope_eV_K
+    return round(neighbour.melting.mean * slope_eV_K / (slope_eV_K + entropy_eV_K), 1)
