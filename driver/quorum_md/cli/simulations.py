@@ -178,8 +178,9 @@ def run_pin(args: argparse.Namespace) -> int:
     """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
     from ..base.mpi import run_on_all
+    from ..base.progress_log import listening
     from ..base.run_file import read_gpu_use
-    from ..pinning import analyse, run
+    from ..pinning import analyse
     from ..pinning.as_phases import find_crystal
     from ..pinning.input import read_pin
     from ..pinning.prepare import cost, describe, list_jobs, make_ready
@@ -222,7 +223,10 @@ def run_pin(args: argparse.Namespace) -> int:
 
     def work(world: Any) -> int:
         prepare = args.step == "prepare"
-        code = run(path, world, prepare=prepare, only=args.only, report=tell, began=began)
+        from ..learning.surrogate.pinning import run_pinning
+
+        with listening(tell):
+            code = run_pinning(path, world, prepare=prepare, only=args.only, began=began)
         if world.rank == 0 and code == STOPPED:
             tell(f"stopped; resume with `quorum pin {args.step} {path}`")
         elif world.rank == 0 and args.only is None and not prepare:

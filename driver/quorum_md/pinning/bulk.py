@@ -148,6 +148,16 @@ class Fusion(Restorable):
     volume_A3: Mean
     dT_over_T_dP: Mean
 
+    def moved(self, enthalpy_eV: Mean, volume_A3: Mean) -> Fusion:
+        """Return the changes on melting with independent corrections added."""
+        h, v = (
+            Mean(own.value + more.value, float(np.hypot(own.error, more.error)))
+            for own, more in ((self.enthalpy_eV, enthalpy_eV), (self.volume_A3, volume_A3))
+        )
+        ratio = v.value / h.value / EV_A3_GPA
+        error = np.hypot(v.error / EV_A3_GPA, ratio * h.error) / abs(h.value)
+        return Fusion(self.temperature_K, h, v, Mean(ratio, float(error)))
+
 
 def _centre(series: Callable[[Job], Array], run: Job) -> Array:
     """Return a series of a run, whose mean is that under the committee's mean potential."""

@@ -73,8 +73,9 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     if fit is None or not last.good or abs(fit.mean - last.temperature_K) > reach_K:
         return _move(melt, branch, last, settings)
     goal_K = settings.goal.error_K or DEFAULT_ERROR * fit.mean
-    noise_K = math.sqrt(max(fit.sampling_error**2 - branch.size_error_K**2, 0))
-    room_K = math.sqrt(max(goal_K**2 - branch.size_error_K**2, (_LEAST_ROOM * goal_K) ** 2))
+    fixed_K = math.hypot(branch.size_error_K, last.link_error_eV / fit.slope_eV_K)
+    noise_K = math.sqrt(max(fit.sampling_error**2 - fixed_K**2, 0))
+    room_K = math.sqrt(max(goal_K**2 - fixed_K**2, (_LEAST_ROOM * goal_K) ** 2))
     state = f"{fit.mean:.5g} ± {fit.sampling_error:.2g} K, goal {goal_K:.2g}"
     is_slow = any(reason.kind in _SLOW for reason in fit.reason_details)
     if noise_K > room_K or is_slow:
@@ -82,7 +83,8 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     if abs(fit.mean - last.temperature_K) > _NEAR * last.temperature_K:
         return _move(melt, branch, last, settings)
     if fit.sampling_error > goal_K:
-        melt.ending = f"its box alone leaves {branch.size_error_K:.2g} K; give [run] more atoms"
+        causes = "its box and its links leave" if last.link_error_eV else "its box alone leaves"
+        melt.ending = f"{causes} {fixed_K:.2g} K; give [run] more atoms, or allow that error"
     return False
 
 
@@ -92,7 +94,7 @@ def _estimate_root_K(point: Point) -> float | None:
     if not (values_eV and point.fusion):
         return None
     enthalpy_eV = point.fusion.enthalpy_eV.value
-    delta_mu_eV = max(float(np.mean(values_eV)), -enthalpy_eV / 2)
+    delta_mu_eV = max(float(np.mean(values_eV)) + point.link_shift_eV, -enthalpy_eV / 2)
     return point.temperature_K * enthalpy_eV / (enthalpy_eV + delta_mu_eV)
 
 

@@ -256,6 +256,8 @@ class _PotentialOfFile(PotentialTable):
 
     # MPI ranks for each job; "auto" gives up to 16 to an expensive local potential, such as SNAP
     ranks_per_job: shared.RanksPerJob = "auto"
+    # a fast model is fitted to it and pins; the results remain the potential's
+    surrogate: bool = False
 
 
 @dataclass(frozen=True)
@@ -468,6 +470,14 @@ def _complete(file: PinFile) -> PinFile:
     if has_crystal == bool(settings.search.formula):
         fact = f"got {'both' if has_crystal else 'neither'} of [phases] and [search]"
         raise QuorumError(f"{file.path}: {fact}; name the crystal in one of them")
+    table = settings.potential
+    if table.surrogate and (table.engine != "lammps" or table.driven_by != "mean"):
+        advice = "leave out engine and driven_by, or surrogate"
+        raise file.error("potential", Problem("runs in LAMMPS, for the mean", advice, "surrogate"))
+    is_binary = len(table.elements) <= 2 or not settings.liquid.fractions
+    if table.surrogate and (settings.crystal.composition or not is_binary):
+        fact = "serves no random alloy, and no liquidus of three elements"
+        raise file.error("potential", Problem(fact, "leave it out", "surrogate"))
     if not settings.has_goal:
         if settings.goal != PinGoal():
             problem = Problem("leaves nothing to [goal]", "remove one of them", "temperatures_K")

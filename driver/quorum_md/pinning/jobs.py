@@ -188,6 +188,7 @@ class Job(Restorable):
     is_alloy: bool = False  # its crystal is a random alloy
     needs_centring: bool = False  # a member or a script drove it, in place of the mean
     side: int = 0  # it began with more (1) or less (−1) crystal than its bias holds; 0: not known
+    is_surrogate: bool = False  # its potential stands in for another one, to which links lead
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
@@ -283,6 +284,8 @@ def read_job(folder: str | Path) -> Job:
     own = [*COLUMNS, *(name for name in names if name.startswith(_OF_WALL))]
     columns = {name: numbers[:, names.index(name)] for name in own}
     members = numbers[:, [k for k, name in enumerate(names) if name not in own]]
+    if job.is_surrogate:  # its members say nothing of the potential
+        members = members[:, :0]
     departures = tuple(departures_in(place, saved))
     job = replace(
         job,

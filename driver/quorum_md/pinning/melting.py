@@ -44,11 +44,13 @@ from .bulk import (
     pinned_run,
 )
 from .jobs import Job
+from .links import BulkLink
 from .mobility import judge_mobility
 
 # Standard error of Δμ that the size of the box leaves, in kT of the whole box. Lennard-Jones boxes
 # of 768 and 2304 atoms melt 0.65 and 0.24 % above the published value, which is 7 and 8 kT.
 SIZE_ERROR_KT = 6.0
+_WITHOUT_SURROGATE = "leave out surrogate, and give another folder in [output]"
 
 
 @dataclass(frozen=True)
@@ -93,12 +95,9 @@ class Point(WithReasons):
     reason_details: list[Reason] = field(default_factory=list)  # reasons for doubt
     _enthalpy_shifts: Shifts | None = None  # δh of the members on melting; known if `shift` is
     is_scout: bool = False  # a goal has only used it to find the temperature
-
-    @property
-    def size_error_eV(self) -> float:
-        """The standard error of Δμ that is due to the size of the box."""
-        job = self.runs[0].job
-        return SIZE_ERROR_KT * job.kT_eV / job.n_atoms
+    size_error_eV: float = 0.0  # of Δμ by the size of the box; `error_eV` lacks it
+    link_shift_eV: float = 0.0  # the part of Δμ that the links of a surrogate have added
+    link_error_eV: float = 0.0  # the part of `error_eV` from the links of a surrogate
 
     @property
     def verdict(self) -> str:
@@ -139,6 +138,7 @@ def point(
     """
     first, T, x = jobs[0], jobs[0].temperature_K, jobs[0].liquid_fraction
     result = Point(T, x, first_fraction(first) if x is None else x, None, None, [])
+    result.size_error_eV = SIZE_ERROR_KT * first.kT_eV / first.n_atoms
     if solid is None or liquid is None:
         which = "solid" if solid is None else "liquid"
         missing = f"there is no bulk {which} at {T:g} K to compare with"
@@ -190,6 +190,8 @@ def point(
     result.reason_details += _judge_walls(good or [run.mean for run in result.runs if run.mean])
     if good and first.needs_centring:
         _centre_delta_mu(result, phases)
+    if first.is_surrogate:
+        _add_links(result, phases)
     return result
 
 
@@ -272,6 +274,46 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
         variance_eV2 += share**2 * (centring.variance_eV2 + centring.omitted_eV**2)
         result.reason_details += centring.judge(phase.job.name)
     result.error_eV = variance_eV2**0.5
+
+
+def _add_links(result: Point, phases: list[tuple[Bulk, float]]) -> None:
+    """Move a point from a surrogate to its potential, by bulk runs with their shares in Δμ."""
+    found = [BulkLink.read(phase.job.folder) for phase, _ in phases]
+    links = [link for link in found if link and link.is_measured]
+    for (phase, _), link in zip(phases, found, strict=True):
+        if link and link.fault:
+            fact = f"the link of {phase.job.name} to the potential fails: {link.fault}"
+            result.reason_details.append(Reason(Kind.OTHER_POTENTIAL, fact, _WITHOUT_SURROGATE))
+    if not phases or len(links) < len(phases):
+        fact = f"{result.temperature_K:g} K: Δμ is that of the surrogate, as a link is missing"
+        advice = "let the run end, and give three melts or a goal for a liquidus"
+        result.reason_details.append(Reason(Kind.OTHER_POTENTIAL, fact, advice, "invalid"))
+        return
+    shares = np.array([share for _, share in phases])
+
+    def add_up(name: str, error_name: str, factors: Array) -> Mean:
+        values, errors = columns(links, name, error_name)
+        return Mean(float(factors @ values), float(np.linalg.norm(factors * errors)))
+
+    change = add_up("free_energy_eV", "free_energy_error_eV", shares)
+    result.link_error_eV = change.error
+    result.link_shift_eV = change.value
+    if result.delta_mu_eV is not None and result.error_eV is not None:
+        result.delta_mu_eV += change.value
+        result.error_eV = float(np.hypot(result.error_eV, change.error))
+    if result.fusion:
+        volumes_A3 = -shares * [phase.volume_A3.value for phase, _ in phases]
+        volume = add_up("volume_ratio", "volume_ratio_error", volumes_A3)
+        enthalpy = add_up("enthalpy_eV", "enthalpy_error_eV", -shares)
+        result.fusion = result.fusion.moved(
+            enthalpy, Mean(volume.value - volumes_A3.sum(), volume.error)
+        )
+    if links[0].members_eV:
+        parts = [(link.shifts, float(share)) for link, share in zip(links, shares, strict=True)]
+        result.shift = free_energy.combined(parts)
+        result.reason_details += result.shift.reason_details
+        for (phase, share), (mu, _) in zip(phases, parts, strict=True):
+            result.shift_noise_eV[phase.job.folder] = share * mu.centred_errors_eV
 
 
 def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:

@@ -194,6 +194,8 @@ def identify_conditions(file: PinFile) -> dict[str, Any]:
         elif potential.script and (model := file.place(potential.model)).is_file():
             # "potential" has the digest of a script that i-PI does not use
             fixed["potential_files"] = {potential.model: sha256_of(model)[:16]}
+    if potential.surrogate:
+        fixed["is_surrogate"] = True
     if potential.driven_by != "mean" or (potential.uses_lammps and force_field.needs_centring):
         fixed["needs_centring"] = True
     return fixed

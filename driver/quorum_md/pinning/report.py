@@ -31,6 +31,7 @@ from . import melting
 from .bulk import SAME, Bulk, bulk, first_fraction, fusion
 from .checks import Refusal, check_bulk
 from .jobs import Job, read_jobs
+from .links import BulkLink
 from .melting import Branch, JudgedRun, Liquidus, Point
 from .plan import Plan
 
@@ -53,6 +54,7 @@ class Report(Restorable):
     liquidus: Liquidus | None  # needs three or more melts
     controls: list[tuple[Point, float | None]]  # runs with another κ, and their `compare`
     _alloy: Composition | None = None  # of a crystal that is a random alloy
+    n_evaluations: int = 0  # of the potential in the links of a surrogate, without its labels
 
     @property
     def points(self) -> list[Point]:
@@ -170,7 +172,10 @@ def analyse(
         branch.shortfall = own.ending if (own := plan.find(branch.liquid_fraction)) else ""
     pinned = pinned or jobs
     probed = read_probed_frame(Path(folder))
-    branches = [_with_models(branch, pinned[0].models) for branch in branches]
+    branches = [
+        _with_models(branch, {} if pinned[0].is_surrogate else pinned[0].models)
+        for branch in branches
+    ]
     if faults := judge_faults(probed.probe.faults if probed else ()):
         branches = [replace(x, melting=x.melting and doubted(x.melting, *faults)) for x in branches]
     crystal = next((job for job in jobs if job.kind == "solid"), pinned[0])
@@ -186,7 +191,8 @@ def analyse(
         if own and solid and T in kelvins - known and not check_bulk(solid, melt):
             fusions.append(fusion(solid, [(melt, 1.0)]))
             known.add(T)
-    n_members = max(job.n_members for job in pinned)
+    links = [link for job in jobs if job.is_surrogate and (link := BulkLink.read(job.folder))]
+    n_members = max([*(job.n_members for job in pinned), *(len(x.members_eV) for x in links)])
     return Report(
         folder=str(folder),
         branches=branches,
@@ -196,6 +202,7 @@ def analyse(
         liquidus=melting.liquidus(branches, x_s, fusions),
         controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
         _alloy=Composition([counts]) if crystal.is_alloy else None,
+        n_evaluations=sum(link.n_evaluations for link in links),
     )
 
 
@@ -250,6 +257,11 @@ def lines(report: Report) -> list[str]:
             kappa = p.runs[0].job.kappa_eV
             text.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_delta_mu(p)}{against}")
         text.append("")
+    if report.n_evaluations:
+        text.append(
+            f"a surrogate has pinned; the results are those of the potential, by "
+            f"{report.n_evaluations} of its steps in small boxes"
+        )
     if report._alloy:
         text += _wrapped(report._alloy.describe("the crystal"), "", "  ")
     models = next((x.melting.origin.models for x in report.branches if x.melting), {})
@@ -384,7 +396,7 @@ def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
 
 def numbers(report: Report) -> dict[str, Any]:
     """All results, for `write_report`; energies per atom, Δμ = μ_solid − μ_liquid."""
-    return _named(report, "folder elements solid_fraction n_members refused") | {
+    return _named(report, "folder elements solid_fraction n_members n_evaluations refused") | {
         "melting": _melting_point(report, report.melting),
         "alloy": report._alloy and report._alloy.numbers(),
         "branches": [_branch(report, branch) for branch in report.branches],

@@ -36,6 +36,8 @@ def check_unchanged(ready: Ready, folder: JobFolder) -> None:
 
 def warn_of_changes(file: PinFile) -> None:
     """Warn if the stored jobs have another potential or pressure than their input has now."""
+    if file.settings.potential.surrogate:  # its jobs have the model, and the next run compares
+        return
     with suppress(QuorumError):  # an analysis does not need the files of the potential
         fixed = identify_conditions(file)
         folders = (JobFolder(file.folder, job) for job in planned_jobs(file))

@@ -9,6 +9,7 @@ import contextlib
 import json
 import time
 import zlib
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -29,7 +30,7 @@ from .crystal import with_composition
 from .first_guess import guess_melting_K
 from .forecast import check_before_pinning, list_warnings
 from .goal import advance
-from .input import read_pin
+from .input import PinFile, read_pin
 from .ipi_with_lammps import choose_engine
 from .jobs import (
     COLUMNS,
@@ -342,11 +343,14 @@ class Workflow(Groups):
                 raise QuorumError(f"{job.name}: needs {folder.job.name}, which is {status}; run it")
         return [read_job(folder.path) for folder in folders]
 
-    def run(self, prepare: bool = False) -> int:
+    def run(
+        self, prepare: bool = False, after_round: Callable[[PinFile], bool] = lambda _: True
+    ) -> int:
         """Run all unfinished jobs and return the exit code.
 
         Args:
             prepare: end when the bulk phases have run and the bias is chosen.
+            after_round: see `run_file`.
         """
         with self.stop:
             if self.settings.has_goal:
@@ -363,6 +367,8 @@ class Workflow(Groups):
                 if prepare:
                     return 0
                 if not self._phase([j for j in pinned if replace(j, number=0) not in refused]):
+                    return STOPPED
+                if not after_round(self.file):
                     return STOPPED
                 if not self.world.bcast(is_root and self._plan_more()):
                     return 0
@@ -490,9 +496,29 @@ def run(
         QuorumError: on one rank or several; the caller must end the others (MPI_Abort).
     """
     file = read_pin(path)
+    if file.settings.potential.surrogate:
+        raise file.error("potential", "surrogate: needs its fit; start it with `quorum pin run`")
+    with listening(report):
+        return run_file(file, world, began, prepare=prepare, only=only)
+
+
+def run_file(
+    file: PinFile,
+    world: Any,
+    began: float | None,
+    *,
+    prepare: bool = False,
+    only: str | None = None,
+    after_round: Callable[[PinFile], bool] = lambda _: True,
+) -> int:
+    """Run a file that has been read, as `run` does.
+
+    All ranks call `after_round` whenever all jobs so far are done. If it returns False, the run
+    stops.
+    """
     crash = file.error("potential", "LAMMPS has crashed in its trial; check it with lmp alone")
     # paths in scripts begin in the folder of the run file
-    with listening(report), contextlib.chdir(file.root), crash_as_error(crash):
+    with contextlib.chdir(file.root), crash_as_error(crash):
         try:
             file = find_crystal(file, file.folder, world, began or time.monotonic())
         except OutOfTime:
@@ -507,4 +533,4 @@ def run(
             for line in probed.probe.describe_files(file.root, file.settings.potential.model):
                 logger.info(line)
         world.Barrier()
-        return workflow.run(prepare) if only is None else workflow.only(only)
+        return workflow.run(prepare, after_round) if only is None else workflow.only(only)

@@ -32,6 +32,12 @@ class SurrogateRunner(LammpsRunner):
         self._potential: ForceField | None = None
         self._facts: dict[Path, dict[str, Any]] = {}  # by the folder of a phase
 
+    @property
+    def potential(self) -> ForceField:
+        """The commands of the surrogate."""
+        assert self._potential is not None
+        return self._potential
+
     def load(self, model: Path, system: System, potential: ForceField) -> None:
         """Let a model stand in for a potential. It has no alarm, as the links judge it."""
         known = sorted({element for phase in system.phases for element in phase.counts})
@@ -53,10 +59,9 @@ class SurrogateRunner(LammpsRunner):
         return self._facts[context.store.path]
 
     def run_job(self, context: JobContext, job: Job, facts: Mapping[str, Any]) -> Iterator[Block]:
-        assert self._potential is not None
         surrogate = _SurrogateContext(
             context.system,
-            self._potential,
+            self.potential,
             context.store,
             context.comm,
             context.after_steps,

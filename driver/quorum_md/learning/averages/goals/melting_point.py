@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shutil
 from collections.abc import Sequence
 from functools import cached_property
@@ -14,6 +15,7 @@ from ....base.programs import search_path
 from ....base.progress_log import logger
 from ....base.reasons import problem_in
 from ....lammps import plugin
+from ....models.dft.labeller import NeedsPerson
 from ....pinning import analyse
 from ....pinning.input import read_pin
 from ....verification.cells import PATIENT_RUNS, UselessCells
@@ -40,6 +42,7 @@ if TYPE_CHECKING:
 # A melting point is run once its model error is at most so many times the one that is wanted: for
 # the first time, which tells the temperature for the data, and then again.
 _FIRST_RUN, _NEXT_RUN = 3.0, 1.2
+_ROOM = 0.9  # part of the goal that the size of the box may take
 _MOST_PARTS = 5  # continuations of the runs, each of which doubles their length
 
 
@@ -127,6 +130,14 @@ class MeltingPoint(Transition):
 
     def _is_enough(self, run: MeltingRun) -> bool:
         value, error = run.value(), self.error_K
+        least_K = run.measure_size_error_K()
+        if value.model_error <= error < least_K / _ROOM:
+            n_atoms = 100 * math.ceil(run.n_atoms * least_K / (error / 2) / 100)
+            raise NeedsPerson(
+                f"{run.folder}: the melting point is {value.with_errors()}, and the size of the "
+                f"box alone leaves {least_K:.2g} K; allow an error of {1.5 * least_K:.2g} K, or "
+                f"begin anew with atoms = {n_atoms}"
+            )
         # where the potential has to become better, half of its error is enough
         is_exact = value.sampling_error <= max(error, value.model_error / 2)
         is_decided = value.verdict == "ok" or value.model_error > error

@@ -226,6 +226,13 @@ class MeltingRun:
         is_far = abs(value.mean - kelvin) > 2 * value.sampling_error
         return value, value.mean if is_far else kelvin
 
+    def measure_size_error_K(self) -> float:
+        """Return the part of the sampling error that no longer run lowers; 0 without a value."""
+        value = self.value()
+        if not math.isfinite(value.sampling_error):
+            return 0.0
+        return analyse(self.folder / f"{value.temperature_K:g}K" / "pin").branches[0].size_error_K
+
     def _temperatures_K(self, folder: Path, kelvin: float) -> list[float]:
         """Temperatures of the pinned runs: two beside `kelvin`, and more where members melt."""
         kelvins = [kelvin * (1 - _BESIDE), kelvin * (1 + _BESIDE)]
