@@ -20,7 +20,7 @@ from .plan import MeltPlan, Plan
 from .report import Report, find_next_temperature_K
 
 DEFAULT_ERROR = 0.01  # relative
-_NEAR = 0.04  # relative distance of the root from the runs, which their enthalpies bridge
+_NEAR = 0.045  # relative distance of the root from the runs, which their enthalpies bridge
 _LONGEST_STEP = 0.12  # relative, from one temperature to the next
 _GROWTHS = 1.4, 3.0  # least and largest factor on the length of a run
 _LEAST_ROOM = 0.3  # part of the goal that the sampling aims at, if the box leaves less
@@ -67,7 +67,7 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     melt.ending = ""
     root_K = _estimate_root_K(last)
     # a root within its error of the runs may be there
-    reach_K = _NEAR * last.temperature_K + (2 * fit.sampling_error if fit else 0.0)
+    reach_K = _NEAR * last.temperature_K + (fit.sampling_error if fit else 0.0)
     if kinds and kinds <= _TOO_SHORT and not (root_K and _is_far(last, root_K)):
         return _extend(melt, settings, 2.0, "its runs are too short for their interfaces")
     if fit is None or not last.good or abs(fit.mean - last.temperature_K) > reach_K:

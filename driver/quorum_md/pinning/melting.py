@@ -45,7 +45,7 @@ from .bulk import (
 )
 from .jobs import Job
 from .links import BulkLink
-from .mobility import judge_mobility
+from .mobility import has_both_sides, judge_mobility, measure_lag_eV
 
 # Standard error of Δμ that the size of the box leaves, in kT of the whole box. Lennard-Jones boxes
 # of 768 and 2304 atoms melt 0.65 and 0.24 % above the published value, which is 7 and 8 kT.
@@ -325,6 +325,9 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
     result.error_eV = float(np.sqrt(weights**2 @ sigmas**2 + common**2))
     known = sigmas > 0
     result.seeds = Scatter(float((((mus - mu)[known] / sigmas[known]) ** 2).sum()), len(good) - 1)
+    if has_both_sides(good):  # their difference is in the error already
+        result.seeds = Scatter()
+    result.error_eV = float(np.hypot(result.error_eV, measure_lag_eV(good)))
     result.reason_details += judge_mobility(good)
     if good[0].run.n_members > 1:
         shifts, errors = (np.array(x) for x in zip(*map(member_shifts, good), strict=True))

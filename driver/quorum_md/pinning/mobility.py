@@ -14,32 +14,62 @@ import numpy as np
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..base.reasons import Kind, Reason
-from .bulk import PinnedRun, mean_of
+from .bulk import Mean, PinnedRun, mean_of
 
 _INDEPENDENT_FROM_ONE_SIDE = 50.0  # values of a count of crystalline atoms
 _LEAST_VARIANCE = 0.85  # of Q over kT/κ, two standard errors above the measured one
 _LEAST_MOTION = 0.25  # part of the variance that a free interface gives to the energy
+_GAP_ERRORS = 3.0  # by which the two sides may differ
 _ADVICE = "run longer, or give [goal], whose runs start from both sides"
+
+
+def has_both_sides(runs: Sequence[PinnedRun]) -> bool:
+    """Return whether some runs began with too much crystal, and others with too little."""
+    return {run.run.side for run in runs} >= {-1, 1}
+
+
+def _measure_gap(runs: Sequence[PinnedRun]) -> Mean:
+    """Return Δμ in eV of the runs that began with too little crystal, less that of the others."""
+    values_eV, variances_eV2 = [], []
+    for side in (-1, 1):
+        own = [run for run in runs if run.run.side == side]
+        values_eV.append(np.mean([run.delta_mu_eV for run in own]))
+        variances_eV2.append(np.mean([run.own_error_eV**2 for run in own]) / len(own))
+    return Mean(float(values_eV[0] - values_eV[1]), float(np.sqrt(sum(variances_eV2))))
+
+
+def measure_lag_eV(runs: Sequence[PinnedRun]) -> float:
+    """Return the error of Δμ by which the two sides differ beyond their noise; 0 for one side."""
+    if not has_both_sides(runs):
+        return 0.0
+    gap = _measure_gap(runs)
+    return max(gap.value**2 - gap.error**2, 0.0) ** 0.5 / 2
+
+
+def _describe_gap(runs: Sequence[PinnedRun]) -> str:
+    gap = _measure_gap(runs)
+    if abs(gap.value) < _GAP_ERRORS * gap.error:
+        return ""
+    return f"the two sides differ by {1e3 * gap.value:.2g} ± {1e3 * gap.error:.2g} meV"
 
 
 def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
     """Return the doubt against the runs of one state if they are too short for their interfaces."""
     place = f"{runs[0].run.temperature_K:g} K"
-    has_both_sides = {run.run.side for run in runs} >= {-1, 1}
+    is_two_sided = has_both_sides(runs)
     is_wave = runs[0].run.is_fourier_mode
-    least = INDEPENDENT_DOUBTFUL if has_both_sides or is_wave else _INDEPENDENT_FROM_ONE_SIDE
+    least = INDEPENDENT_DOUBTFUL if is_two_sided or is_wave else _INDEPENDENT_FROM_ONE_SIDE
     independent = sum(run.q.independent for run in runs)
     if independent < least:
         fact = (
             f"{place}: only {independent:.1f} independent values of Q in all runs (limit "
             f"{least:.0f}), so that the error is uncertain"
         )
-    elif has_both_sides:
-        return []
     else:
-        fact = _describe_energy(runs) if is_wave else _describe_variance(runs)
+        describe = _describe_energy if is_wave else _describe_variance
+        fact = _describe_gap(runs) if is_two_sided else describe(runs)
         fact = fact and f"{place}: {fact}, so that the interfaces may not have left their start"
-    return [Reason(Kind.SHORT_RUN, fact, "run longer" if has_both_sides else _ADVICE)] * bool(fact)
+    return [Reason(Kind.SHORT_RUN, fact, "run longer" if is_two_sided else _ADVICE)] * bool(fact)
 
 
 def _describe_variance(runs: Sequence[PinnedRun]) -> str:

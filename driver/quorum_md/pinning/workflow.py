@@ -69,9 +69,11 @@ _NEAR = 0.005  # default relative tolerance of "find"
 # a crystal that does not melt is heated further by this factor, at most so many times
 _HOTTER, _MOST_REHEATS = 1.3, 4
 _RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
-_START_WIDTHS = 2.5  # distance of Q from the centre at the start of a run with a goal, in √(kT/κ)
+# Least distance of Q from the centre at the start of a run with a goal: in √(kT/κ), and as a
+# thickness of crystal in v^(1/3). An interface takes up less than that without moving.
+_START_WIDTHS, _START_SPACINGS = 2.5, 1.5
 _FROZEN = "the melt has frozen"
-_CENTRAL = 0.33, 0.67  # part of the way from melt to crystal within which that centre lies
+_CENTRAL = 0.28, 0.72  # part of the way from melt to crystal within which that centre lies
 _CRASHED = (
     "LAMMPS has crashed, as when an atom flies off; finished blocks are kept, so resume with the "
     "same command, and if it crashes again, start anew with a shorter timestep, a lower melt_K or "
@@ -245,9 +247,13 @@ class _JobRun:
         """Put the centre beside the present Q: below it for every other seed, else above it."""
         job, kappa_eV = self.folder.job, self.about["kappa_eV"]
         width = (thermal_energy_eV(job.temperature_K) / kappa_eV) ** 0.5
+        atoms = self.atoms
+        spacing = np.cbrt(atoms.get_volume() / len(atoms)) / atoms.cell[2, 2]
+        offset = max(_START_WIDTHS * width, _START_SPACINGS * spacing * np.ptp(self._q_ends))
         limits = np.interp(_CENTRAL, (0, 1), self._q_ends)
-        center = float(np.clip(q - (-1) ** job.number * _START_WIDTHS * width, *limits))
-        self.about |= {"center": center, "side": int(np.sign(q - center))}
+        center = float(np.clip(q - (-1) ** job.number * offset, *limits))
+        side = int(np.sign(q - center)) if abs(q - center) > offset / 2 else 0
+        self.about |= {"center": center, "side": side}
         self.stages = stages(self.workflow.ready, job, kappa_eV, center)
         if self.workflow.root:
             self.folder.write(self.folder.content() | self.about)
