@@ -46,7 +46,7 @@ def test_a_binary_diagram(tmp_path):
     command = "python join_eam.py\nquorum phases cuag.toml --plot cuag.png"
     assert_ok_as_printed("binary-diagrams", "Summary of", command, folder)
     script = find_block("docs/how-to/verify.md", "verify phases.toml").replace("phases.", "cuag.")
-    further = 'printf \'[run]\\nstates = "all"\\n\' >> cuag.toml; quorum phases cuag.toml > said\n'
+    further = "printf '[run]\\nstates = \"all\"\\n' >> cuag.toml; quorum phases cuag.toml > said\n"
     script = further + script.replace("\n", SCALED_EAM, 1)
     assert_ok_as_printed("verify", "critical (fcc)", script, folder)
 

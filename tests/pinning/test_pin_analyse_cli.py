@@ -56,7 +56,7 @@ def test_table_and_melting_point(folder, capsys):
         assert words in out, words
     assert "pinned-0980.0K-1: refused: there is crystal that Q does not see at" in out
     assert max(map(len, out.splitlines())) <= 140
-    assert "T_m still depends on the size" in out and "extrapolated" not in out
+    assert "for the size of the box" in out and "extrapolated" not in out
 
 
 def test_numbers_and_figures(folder, tmp_path, capsys):
@@ -167,7 +167,7 @@ def test_a_melting_point_far_from_the_runs():
     """The text warns of errors that no error bar includes."""
     run = SimpleNamespace(job=SimpleNamespace(n_atoms=5000))
     branch = SimpleNamespace(
-        used=[SimpleNamespace(temperature_K=T, runs=[run]) for T in (900, 950)]
+        used=[SimpleNamespace(temperature_K=T, runs=[run]) for T in (900, 950)], size_error_K=0.0
     )
     found = SimpleNamespace(statistical_error_K=5.0)
     for T, said in ((955.0, []), (940.0, []), (990.0, ["900 to 950 K; add one at 990 K"])):

@@ -47,6 +47,7 @@ def compute_exact_K(offset_eV, fraction):
     return brentq(delta_mu_eV, 900, 1100)
 
 
+@pytest.mark.usefixtures("infinite_box")
 def test_melting_point_enthalpy_and_model_error_over_seeds():
     branches = [measure_melting(seed) for seed in range(30)]
     exact_K = compute_exact_K(OFFSETS_EV.mean(), FRACTIONS.mean())

@@ -70,6 +70,7 @@ def write_melts(folder, melt, temperatures=(1440.0, 1500.0), fractions=FRACTIONS
 
 
 @pytest.mark.parametrize("omega", [0.0, -0.10])
+@pytest.mark.usefixtures("infinite_box")
 def test_liquidus_of_a_folder(tmp_path, omega):
     melt = Melt(omega=omega, members=MEMBERS)
     report = analyse(write_melts(tmp_path, melt), discard=0)
@@ -95,6 +96,7 @@ def test_liquidus_of_a_folder(tmp_path, omega):
     assert report.melting is not None  # of the melt with the crystal's composition
 
 
+@pytest.mark.usefixtures("infinite_box")
 def test_melts_at_temperatures_of_their_own(tmp_path):
     """Each is pinned where it melts, bulk melts are everywhere: those of the crystal's composition
     say how Δμ goes where it is not pinned, unless they froze."""

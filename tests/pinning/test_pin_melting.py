@@ -200,6 +200,7 @@ def test_what_melting_changes():
         assert_unit_normal(z)
 
 
+@pytest.mark.usefixtures("infinite_box")
 def test_a_folder(tmp_path):
     """Everything of one melting point, with an automatic cut of the equilibration."""
     model = Model(members=MEMBERS, noise=(0.08, 0.12))

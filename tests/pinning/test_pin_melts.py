@@ -95,7 +95,7 @@ def test_two_melts_make_no_slope():
     for zero in ZEROS:
         pinned, solid, liquid, melts = jobs_of(zero)
         assert judged(frozen(pinned), solid, liquid, melts[:2]).refused == []
-        strained = changed(pinned, pxx_GPa=lambda p: p + 0.2)
+        strained = changed(pinned, pxx_GPa=lambda p: p + 0.6)
         found = judged(strained, solid, liquid, melts[:2]).refused
         assert [one.numbers["limit_GPa"] for one in found] == [0.1]
 

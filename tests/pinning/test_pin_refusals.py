@@ -188,8 +188,19 @@ def test_stress_moves_T_m_by_a_part_of_it():
     stiff = EV_A3_GPA * BOLTZMANN_EV_K * T * solid["volume_A3"].mean() / solid["volume_A3"].var()
     sigma = EV_A3_GPA * (MODEL.h / 400 * stiff / EV_A3_GPA / MODEL.v_solid) ** 0.5
     for factor, expected in ((0.9, []), (1.1, ["stress"])):
-        job = changed(pinned, pxx_GPa=lambda p, f=factor: p + 0.5 * sigma * f)
+        strain = 0.5 * sigma * factor / (2 * stiff)
+        job = changed(pinned, lx_A=lambda x, strain=strain: x * (1 + strain))
         assert kinds(job, solid, liquid) == expected
+
+
+def test_the_stress_of_interfaces_is_no_strain():
+    """B2 NiAl has up to 2.2 kT per v^(2/3), which in a short box exceeds the limit of strain."""
+    model = replace(MODEL, n_atoms=500)
+    pinned, solid, liquid = three(model=model)
+    stress_eV_A2 = 2.2 * BOLTZMANN_EV_K * T / model.v_solid ** (2 / 3)
+    of_both_GPa = 2 * EV_A3_GPA * stress_eV_A2 / pinned["lz_A"].mean()
+    job = changed(pinned, pxx_GPa=lambda p: p - of_both_GPa, pyy_GPa=lambda p: p - of_both_GPa)
+    assert of_both_GPa > 0.25 and kinds(job, solid, liquid) == []
 
 
 @pytest.mark.parametrize("column", ["q", "potential_eV", "volume_A3"])

@@ -32,7 +32,7 @@ WRONG = [
     ({"potential": {"units": "lj"}}, r'units: got "lj"'),
     ({"potential": {"atom_style": "full"}}, r'atom_style: got "full"; expected one of atomic, cha'),
     ({"potential": {"script": "in.lk"}}, r"script: in.lk: cannot be read"),
-    ({"run": {"production_steps": 0}}, r"production_steps: got 0"),
+    ({"run": {"production_steps": 0}}, r"production_steps: this key is missing"),
     ({"run": {"interval_steps": 50}}, r"interval_steps: got 50, expected at most a tenth"),
     (
         {"run": {"thermostat": "nose"}},

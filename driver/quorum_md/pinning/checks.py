@@ -32,6 +32,9 @@ class Refusal(Restorable):
     numbers: dict[str, float] = field(default_factory=dict)  # the same numbers by name
 
 
+TOO_SHORT = {"short", "drift", "variance"}  # kinds that a longer run may cure
+
+
 def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
     """Reasons to refuse a run that passed `check_bulk`, `check_job` and `check_bias`, the most
     telling first. By default, lateral stress may shift T_m by 1/400."""

@@ -14,6 +14,7 @@ import numpy as np
 from ..base.progress_log import logger
 from ..base.reasons import Kind
 from ..units import BOLTZMANN_EV_K
+from .checks import TOO_SHORT
 from .input import PinInput
 from .melting import Branch, Point, ideal
 from .plan import MeltPlan, Plan
@@ -24,7 +25,6 @@ _NEAR = 0.045  # relative distance of the root from the runs, which their enthal
 _LONGEST_STEP = 0.12  # relative, from one temperature to the next
 _GROWTHS = 1.4, 3.0  # least and largest factor on the length of a run
 _LEAST_ROOM = 0.3  # part of the goal that the sampling aims at, if the box leaves less
-_TOO_SHORT = {"short", "drift", "variance"}  # refusals that a longer run may cure
 _SLOW = Kind.SHORT_RUN, Kind.RUNS_DISAGREE
 
 
@@ -68,7 +68,7 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     root_K = _estimate_root_K(last)
     # a root within its error of the runs may be there
     reach_K = _NEAR * last.temperature_K + (fit.sampling_error if fit else 0.0)
-    if kinds and kinds <= _TOO_SHORT and not (root_K and _is_far(last, root_K)):
+    if kinds and kinds <= TOO_SHORT and not (root_K and _is_far(last, root_K)):
         return _extend(melt, settings, 2.0, "its runs are too short for their interfaces")
     if fit is None or not last.good or abs(fit.mean - last.temperature_K) > reach_K:
         return _move(melt, branch, last, settings)
@@ -121,7 +121,7 @@ def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bo
 
 def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bool:
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
-    kelvin = _estimate_root_K(last) if last.good or kinds <= _TOO_SHORT else None
+    kelvin = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
     kelvin = (
         kelvin or _leave_one_phase_K(last) or find_next_temperature_K(branch, _LONGEST_STEP / 2)
     )

@@ -327,8 +327,15 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
     result.seeds = Scatter(float((((mus - mu)[known] / sigmas[known]) ** 2).sum()), len(good) - 1)
     if has_both_sides(good):  # their difference is in the error already
         result.seeds = Scatter()
-    result.error_eV = float(np.hypot(result.error_eV, measure_lag_eV(good)))
-    result.reason_details += judge_mobility(good)
+    # a side whose run is refused as too short still bounds the result
+    bounds = [
+        run.mean
+        for run in result.runs
+        if run.mean and {refusal.kind for refusal in run.refused} <= checks.TOO_SHORT
+    ]
+    sides = bounds if has_both_sides(bounds) else good
+    result.error_eV = float(np.hypot(result.error_eV, measure_lag_eV(sides)))
+    result.reason_details += judge_mobility(sides)
     if good[0].run.n_members > 1:
         shifts, errors = (np.array(x) for x in zip(*map(member_shifts, good), strict=True))
         error = np.sqrt(weights**2 @ errors**2)
