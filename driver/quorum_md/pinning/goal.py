@@ -42,9 +42,12 @@ def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
                 f"no pinned run can begin at {melt.temperatures_K[-1]:g} K; see prepared.dat"
             )
             continue
-        is_changed |= _advance_melt(melt, branches[melt.fraction], settings)
-        if len(melt.temperatures_K) == n_temperatures:
-            settled[melt.fraction] = branches[melt.fraction]
+        branch = branches[melt.fraction]
+        goes_on = _advance_melt(melt, branch, settings)
+        is_changed |= goes_on
+        fit = branch.melting if len(melt.temperatures_K) == n_temperatures else None
+        if not goes_on or (fit and fit.sampling_error < _NEAR / 2 * fit.mean):
+            settled[melt.fraction] = branch
     for melt in _begin_neighbours(plan, settings, settled, report):
         plan.melts.append(melt)
         is_changed = True
