@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from dataclasses import replace
 
 import numpy as np
 
@@ -103,9 +104,7 @@ def _estimate_root_K(point: Point) -> float | None:
 
 def _is_far(point: Point, root_K: float) -> bool:
     """Return whether all runs of a point put the root far away, whichever side they began on."""
-    roots_K = [
-        _estimate_root_K(Point(**vars(point) | {"runs": [run]})) or root_K for run in point.runs
-    ]
+    roots_K = [_estimate_root_K(replace(point, runs=[run])) or root_K for run in point.runs]
     distances = np.array(roots_K) / point.temperature_K - 1
     return bool(distances.min() > _NEAR or distances.max() < -_NEAR)
 

@@ -438,7 +438,7 @@ def read_pin(path: str) -> PinFile:
     file = _complete(read_file(path, PinInput))
     table, crystal = file.settings.potential, file.settings.crystal
     if sought := file.settings.search.formula:
-        known = with_isotopes(file, table._shared(), table.elements or [*counts_of(sought)], ())
+        known = with_isotopes(file, table._shared(), [*(table.elements or counts_of(sought))], ())
         table = replace(table, elements=known.elements, masses_Da=known.masses_Da)
         found = os.path.relpath(file.folder / FOUND_CRYSTAL, file.root)
         settings = replace(file.settings, potential=table, crystal=Crystal(file=found))

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
 from ..averages.free_energy import FreeEnergies, shifts_with_errors
+from ..base.arrays import Array
 from ..base.files import Format, write_json
+from ..base.reasons import Kind, Reason
 from ..base.run_file import from_table
+from .bulk import Bulk, Mean
 
 LINK = "link.json"
 _FORMAT = Format("quorum-md pin link", 1)
@@ -50,3 +55,48 @@ class BulkLink:
         members_eV = np.array(self.members_eV)
         found = shifts_with_errors(members_eV, np.full(len(members_eV), self.member_error_eV))
         return replace(found, distances=np.array(self.distances), has_limit=True)
+
+
+class Correction(NamedTuple):
+    """The potential less its surrogate, per atom: in Δμ, and in the changes on melting."""
+
+    delta_mu_eV: Mean
+    enthalpy_eV: Mean
+    volume_A3: Mean
+    members: list[tuple[FreeEnergies, float]]  # of each phase with its share; empty without any
+
+
+def sum_links(
+    phases: Sequence[tuple[Bulk, float]], temperature_K: float
+) -> tuple[Correction | None, list[Reason]]:
+    """Return the correction by bulk runs with their shares in Δμ, and the doubts against it.
+
+    There is no correction if a link is missing.
+    """
+    found = [BulkLink.read(phase.job.folder) for phase, _ in phases]
+    reasons = []
+    for (phase, _), link in zip(phases, found, strict=True):
+        if link and link.fault:
+            fact = f"the link of {phase.job.name} to the potential fails: {link.fault}"
+            advice = "leave out surrogate, and give another folder in [output]"
+            reasons.append(Reason(Kind.OTHER_POTENTIAL, fact, advice))
+    links = [link for link in found if link and link.is_measured]
+    if not phases or len(links) < len(phases):
+        fact = f"{temperature_K:g} K: Δμ is that of the surrogate, as a link is missing"
+        advice = "let the run end, and give three melts or a goal for a liquidus"
+        return None, [*reasons, Reason(Kind.OTHER_POTENTIAL, fact, advice, "invalid")]
+    shares = np.array([share for _, share in phases])
+    volumes_A3 = np.array([phase.volume_A3.value for phase, _ in phases])
+    correction = Correction(
+        _add_up([(x.free_energy_eV, x.free_energy_error_eV) for x in links], shares),
+        _add_up([(x.enthalpy_eV, x.enthalpy_error_eV) for x in links], -shares),
+        _add_up([(x.volume_ratio - 1, x.volume_ratio_error) for x in links], -shares * volumes_A3),
+        [(x.shifts, share) for x, (_, share) in zip(links, phases, strict=True) if x.members_eV],
+    )
+    return correction, reasons
+
+
+def _add_up(terms: Sequence[tuple[float, float]], factors: Array) -> Mean:
+    """Return the sum of independent values with errors, times factors."""
+    values, errors = np.transpose(terms)
+    return Mean(float(factors @ values), float(np.linalg.norm(factors * errors)))

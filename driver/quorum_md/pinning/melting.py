@@ -44,13 +44,12 @@ from .bulk import (
     pinned_run,
 )
 from .jobs import Job
-from .links import BulkLink
+from .links import sum_links
 from .mobility import has_both_sides, judge_mobility, measure_lag_eV
 
 # Standard error of Δμ that the size of the box leaves, in kT of the whole box. Lennard-Jones boxes
 # of 768 and 2304 atoms melt 0.65 and 0.24 % above the published value, which is 7 and 8 kT.
 SIZE_ERROR_KT = 6.0
-_WITHOUT_SURROGATE = "leave out surrogate, and give another folder in [output]"
 
 
 @dataclass(frozen=True)
@@ -278,41 +277,19 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
 
 def _add_links(result: Point, phases: list[tuple[Bulk, float]]) -> None:
     """Move a point from a surrogate to its potential, by bulk runs with their shares in Δμ."""
-    found = [BulkLink.read(phase.job.folder) for phase, _ in phases]
-    links = [link for link in found if link and link.is_measured]
-    for (phase, _), link in zip(phases, found, strict=True):
-        if link and link.fault:
-            fact = f"the link of {phase.job.name} to the potential fails: {link.fault}"
-            result.reason_details.append(Reason(Kind.OTHER_POTENTIAL, fact, _WITHOUT_SURROGATE))
-    if not phases or len(links) < len(phases):
-        fact = f"{result.temperature_K:g} K: Δμ is that of the surrogate, as a link is missing"
-        advice = "let the run end, and give three melts or a goal for a liquidus"
-        result.reason_details.append(Reason(Kind.OTHER_POTENTIAL, fact, advice, "invalid"))
+    change, reasons = sum_links(phases, result.temperature_K)
+    result.reason_details += reasons
+    if change is None:
         return
-    shares = np.array([share for _, share in phases])
-
-    def add_up(name: str, error_name: str, factors: Array) -> Mean:
-        values, errors = columns(links, name, error_name)
-        return Mean(float(factors @ values), float(np.linalg.norm(factors * errors)))
-
-    change = add_up("free_energy_eV", "free_energy_error_eV", shares)
-    result.link_error_eV = change.error
-    result.link_shift_eV = change.value
+    result.link_shift_eV = change.delta_mu_eV.value
+    result.link_error_eV = change.delta_mu_eV.error
     if result.delta_mu_eV is not None and result.error_eV is not None:
-        result.delta_mu_eV += change.value
-        result.error_eV = float(np.hypot(result.error_eV, change.error))
-    if result.fusion:
-        volumes_A3 = -shares * [phase.volume_A3.value for phase, _ in phases]
-        volume = add_up("volume_ratio", "volume_ratio_error", volumes_A3)
-        enthalpy = add_up("enthalpy_eV", "enthalpy_error_eV", -shares)
-        result.fusion = result.fusion.moved(
-            enthalpy, Mean(volume.value - volumes_A3.sum(), volume.error)
-        )
-    if links[0].members_eV:
-        parts = [(link.shifts, float(share)) for link, share in zip(links, shares, strict=True)]
-        result.shift = free_energy.combined(parts)
-        result.reason_details += result.shift.reason_details
-        for (phase, share), (mu, _) in zip(phases, parts, strict=True):
+        result.delta_mu_eV += result.link_shift_eV
+        result.error_eV = float(np.hypot(result.error_eV, result.link_error_eV))
+    result.fusion = result.fusion and result.fusion.moved(change.enthalpy_eV, change.volume_A3)
+    if change.members:
+        result.shift = free_energy.combined(change.members)
+        for (phase, _), (mu, share) in zip(phases, change.members, strict=True):
             result.shift_noise_eV[phase.job.folder] = share * mu.centred_errors_eV
 
 

@@ -78,7 +78,7 @@ class Report(Restorable):
         If all runs were refused: 3 % up if boxes froze, 3 % down if they melted, otherwise None.
         """
         branch = next((b for b in self.branches if b.liquid_fraction is None), None)
-        return branch and find_next_temperature_K(branch, _STEP)
+        return find_next_temperature_K(branch, _STEP) if branch else None
 
 
 def find_next_temperature_K(branch: Branch, step: float) -> float | None:
@@ -159,8 +159,8 @@ def analyse(
     order = sorted(points, key=lambda key: (-1.0 if key[0] is None else key[0], *key[1:]))
     points = {key: points[key] for key in order}
     for (x, T, _), p in points.items():
-        own = plan.find(x)
-        p.is_scout = bool(own) and T != own.temperatures_K[-1]
+        search = plan.find(x)
+        p.is_scout = search is not None and T != search.temperatures_K[-1]
     common = melting.scatter(p for key, p in points.items() if not (key[2] or p.is_scout))
     points = {key: melting.widened(p, common) for key, p in points.items()}
     usual = {(x, T): p for (x, T, control), p in points.items() if not control}
@@ -169,7 +169,7 @@ def analyse(
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
     for branch in branches:
-        branch.shortfall = own.ending if (own := plan.find(branch.liquid_fraction)) else ""
+        branch.shortfall = search.ending if (search := plan.find(branch.liquid_fraction)) else ""
     pinned = pinned or jobs
     probed = read_probed_frame(Path(folder))
     branches = [

@@ -227,17 +227,17 @@ def masses_of_types(
             case ["pair_style", name, *_]:
                 style = name
             case ["pair_coeff", word, _, *rest] if rest:
-                own = rest.pop(0) if style.startswith("hybrid") else style
+                substyle = rest.pop(0) if style.startswith("hybrid") else style
                 rest = rest[1:] if "".join(rest[:1]).isdecimal() else rest  # which use of it
-                if SETS_MASSES.match(own) and rest:
+                if SETS_MASSES.match(substyle) and rest:
                     # the style `eam` names no elements
                     n_named = n_types or len([*takewhile(_is_element, reversed(rest[1:]))])
                     names = rest[1:][-n_named:] or [""] * min(n_types or 1, ATOM_TYPES)
                     by_type = dict(enumerate(names, 1))
                     by_type = {k: x for k, x in by_type.items() if x != "NULL" and covers(word, k)}
                     masses = {k: x for k, x in masses.items() if k not in by_type}
-                    if with_pair_files and "spline" not in own:
-                        of_file = read_pair_masses(own, rest, [*by_type.values()], folder)
+                    if with_pair_files and "spline" not in substyle:
+                        of_file = read_pair_masses(substyle, rest, [*by_type.values()], folder)
                         masses |= zip(by_type, of_file, strict=True)
     return masses
 

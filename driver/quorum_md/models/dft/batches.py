@@ -71,7 +71,7 @@ class LabelsAhead:
         predictions = self._potential.evaluate([*batch.values()], virial=has_stress)
         for (key, atoms), found in zip(batch.items(), predictions, strict=True):
             results = {"energy": found.energy_eV, "forces": found.forces_eV_A}
-            if has_stress and atoms.pbc.all():
+            if found.virial_eV is not None and atoms.pbc.all():
                 stress_eV_A3 = -found.virial_eV / atoms.get_volume()
                 results["stress"] = full_3x3_to_voigt_6_stress(stress_eV_A3)
             labelled = atoms.copy()
