@@ -69,6 +69,9 @@ def with_composition(
 
 _REACH = 6  # largest multiple of a primitive vector that is tried for an edge
 _TINY = 1e-6
+# Part of the box that stays solid in a run with a goal. It keeps the layers that then grow on it,
+# and its melt would otherwise be so thin that the interfaces attract each other.
+_HELD_WITH_GOAL = 0.36
 _EXPANSION = 1.02  # of the lengths of a crystal, from rest to its melting point
 
 
@@ -96,7 +99,7 @@ def build_box(file: PinFile) -> Box:
         raise file.error("crystal", problem_in(error)) from error
     lengths = cell.cell.lengths()
     repeats = settings.repeats or _repeats(
-        lengths, len(cell), file.settings.least_atoms, settings.aspect
+        lengths, len(cell), file.settings.least_atoms, file.settings.least_aspect
     )
     n_atoms = len(cell) * math.prod(repeats)
     if n_atoms > BOX_ATOMS:
@@ -113,7 +116,8 @@ def build_box(file: PinFile) -> Box:
     z = atoms.positions[:, 2] / atoms.cell.lengths()[2]
     layers = _layers(z)
     gaps, widths = 0.5 * (layers[1:] + layers[:-1]), np.diff(layers)
-    lower = z < gaps[np.argmin(np.abs(gaps - 0.5) + (widths <= widths.max() - 1e-6))]
+    held = _HELD_WITH_GOAL if file.settings.has_goal else 0.5
+    lower = z < gaps[np.argmin(np.abs(gaps - held) + (widths <= widths.max() - 1e-6))]
     atoms = atoms[np.argsort(~lower, kind="stable")]  # atoms of a layer keep their order
     atoms.info.clear()
     cubic = _is_cubic(file, unit)

@@ -115,12 +115,12 @@ class BoxTable:
     """The box with both phases; its long axis z is normal to the interface."""
 
     atoms: int = 0  # smallest number of atoms in the box; 0: 2000, or 1000 with a goal
-    aspect: float = 3.0  # smallest ratio of length to width
+    aspect: float = 0.0  # smallest ratio of length to width; 0: 3, or 4 with a goal
     repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of aspect and [run] atoms
 
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms, 0)
-        expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
+        expect(self.aspect >= 1 or not self.aspect, "aspect", self.aspect, "at least 1, better 3")
         at_most("atoms", self.atoms, checks.BOX_ATOMS)
         at_most("aspect", self.aspect, checks.ASPECT)
         good = not self.repeats or (len(self.repeats) == 3 and min(self.repeats) >= 1)
@@ -424,6 +424,10 @@ class PinInput:
     def has_goal(self) -> bool:
         """True if the run chooses its temperatures and lengths."""
         return self.state.temperatures_K is None
+
+    @property
+    def least_aspect(self) -> float:
+        return self.box.aspect or (4.0 if self.has_goal else 3.0)
 
     @property
     def least_atoms(self) -> int:
