@@ -52,15 +52,15 @@ def test_every_default_is_toml_for_the_true_one(title):
             assert (tuple(value) if isinstance(value, list) else value) == true
 
 
-def first_toml(page, kind):
-    text = (ROOT / "docs" / "how-to" / page).read_text()
+def first_toml(page, kind, after=""):
+    text = (ROOT / "docs" / "how-to" / page).read_text().split(after or "#", 1)[1]
     return from_table(page, kind, tomllib.loads(re.search(r"(?s)```toml\n(.*?)```", text)[1]))
 
 
 def test_the_run_files_on_the_pages_are_those_of_quorum_new():
     templates = ROOT / "inputs" / "runs"
     pin = read_pin(str(templates / "pin.toml")).settings
-    assert first_toml("melting-points.md", PinInput) == pin
+    assert first_toml("melting-points.md", PinInput, "## Temperatures and lengths") == pin
     remd = read_remd(str(templates / "run.toml")).settings
     assert first_toml("replica-exchange.md", RemdInput) == remd
 

@@ -324,6 +324,14 @@ def analyse_as_released(archive, monkeypatch):
     release = archive.parents[1].name
     for constant in ("_IMAGES_KT", "_IMAGES_PART"):  # the error of a vacancy lacked its images
         monkeypatch.setattr(f"quorum_md.diagram.vacancy.{constant}", 0.0)
+    # so did those of a miscibility gap and of pinning lack their box, and nothing judged the
+    # motion of interfaces or the shear of a crystal
+    monkeypatch.setattr("quorum_md.diagram.boundaries.gap_size._SHIFT", 1e-12)
+    monkeypatch.setattr("quorum_md.pinning.melting.SIZE_ERROR_KT", 0.0)
+    monkeypatch.setattr("quorum_md.pinning.checks.check_shear", lambda _: None)
+    monkeypatch.setattr("quorum_md.pinning.mobility._INDEPENDENT_FROM_ONE_SIDE", 20.0)
+    for name in ("_describe_energy", "_describe_variance"):
+        monkeypatch.setattr(f"quorum_md.pinning.mobility.{name}", lambda _: "")
     if release not in ("0.7.0", "3fce7431"):
         analyse_as_0_6_0(monkeypatch)
     if release == "0.5.0":

@@ -69,7 +69,8 @@ def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
         describe = _describe_energy if is_wave else _describe_variance
         fact = _describe_gap(runs) if is_two_sided else describe(runs)
         fact = fact and f"{place}: {fact}, so that the interfaces may not have left their start"
-    return [Reason(Kind.SHORT_RUN, fact, "run longer" if is_two_sided else _ADVICE)] * bool(fact)
+    advice = "run longer" if is_two_sided else _ADVICE
+    return [Reason(Kind.SHORT_RUN, fact, advice)] if fact else []
 
 
 def _describe_variance(runs: Sequence[PinnedRun]) -> str:

@@ -232,7 +232,9 @@ def masses_of_types(
                 if SETS_MASSES.match(substyle) and rest:
                     # the style `eam` names no elements
                     n_named = n_types or len([*takewhile(_is_element, reversed(rest[1:]))])
-                    names = rest[1:][-n_named:] or [""] * min(n_types or 1, ATOM_TYPES)
+                    names = rest[1:][-n_named:] or [
+                        "" for _ in range(min(n_types or 1, ATOM_TYPES))
+                    ]
                     by_type = dict(enumerate(names, 1))
                     by_type = {k: x for k, x in by_type.items() if x != "NULL" and covers(word, k)}
                     masses = {k: x for k, x in masses.items() if k not in by_type}

@@ -188,7 +188,7 @@ class _PinningLoop(SurrogateLoop):
                 goal_K = file.settings.goal.error_K or DEFAULT_ERROR * branch.melting.mean
                 excess = point.link_error_eV / (_LINK_PART * goal_K * branch.melting.slope_eV_K)
                 is_near = abs(point.temperature_K / branch.melting.mean - 1) < BEYOND
-                for job in (x for x in jobs if x.temperature_K == point.temperature_K):
+                for job in (own for own in jobs if own.temperature_K == point.temperature_K):
                     n_done = len(self._open_store(job).blocks(LINK, self._find_state(job)))
                     n_blocks = min(math.ceil(n_done * excess**2), 3 * n_done, _MOST_BLOCKS)
                     if is_near and n_blocks > n_done:
