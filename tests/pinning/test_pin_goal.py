@@ -18,6 +18,7 @@ from quorum_md.pinning import analyse
 from quorum_md.pinning.goal import advance
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import planned_jobs
+from quorum_md.pinning.links import BulkLink
 from quorum_md.pinning.plan import MeltPlan, Plan
 
 COMPOUND = """[phases]
@@ -123,7 +124,7 @@ def test_argon_from_its_formula_alone(tmp_path):
     write_input(tmp_path, ARGON)
     assert "the goal chooses them" in pin(tmp_path, "run", "pin.toml", "--check")
     assert not (tmp_path / "pin").exists()
-    assert "next temperature" in pin(tmp_path, "run", "pin.toml", ranks=2, timeout_s=900)
+    assert "beginning at" in pin(tmp_path, "run", "pin.toml", ranks=2, timeout_s=900)
     found = analyse(tmp_path / "pin").melting
     assert found.verdict == "ok" and found.sampling_error <= 1.5
     assert abs(found.mean - 0.800 * KELVIN) < 3 * found.sampling_error
@@ -153,8 +154,8 @@ error_K = 40
     assert abs(found.mean - 1278) < 3 * np.hypot(found.sampling_error, 6)
     before_eV = report.branches[0].used[0].delta_mu_eV
     for path in (tmp_path / "pin").glob("solid-*/link.json"):
-        link = json.loads(path.read_text())
-        path.write_text(json.dumps(link | {"free_energy_eV": link["free_energy_eV"] + 0.001}))
+        link = BulkLink.read(path.parent)
+        replace(link, free_energy_eV=link.free_energy_eV + 0.001).write(path.parent)
     after = analyse(tmp_path / "pin").branches[0].used[0]
     assert after.delta_mu_eV == pytest.approx(before_eV + 0.001)
     for path in (tmp_path / "pin").glob("liquid-*/link.json"):

@@ -25,7 +25,7 @@ def list_refusals(folder, kelvin=96.0, length=8, window=0.01, order=COUNT, **run
 @pytest.mark.parametrize(
     ("kind", "settings", "remedy"),
     [
-        ("melted", {"kelvin": 110.0, "window": 0.06, "length": 12}, {"kelvin": 97.0}),
+        ("melted", {"kelvin": 112.0, "window": 0.08, "length": 12}, {"kelvin": 97.0}),
         ("registry", {"kelvin": 80.0, "order": {}, "production_steps": 8000}, {"order": COUNT}),
         ("window", {"length": 5, "window": 0.065, "production_steps": 8000}, {"length": 14}),
         ("short", {"window": 0.03, "production_steps": 1000}, {"production_steps": 16000}),

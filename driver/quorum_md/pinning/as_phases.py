@@ -64,7 +64,7 @@ def find_crystal(file: PinFile, folder: Path, world: Any, began: float | None = 
             system = system_with(add_found_phases(search), read_choices(folder))
             units = {phase.name: phase.unit for phase in system.phases if not phase.is_melt}
             found = (x for x in search.relaxed if x.name in units and not x.is_random)
-            lowest = min(found, key=lambda crystal: crystal.height_meV)
+            lowest = min(found, key=lambda x: (round(x.height_meV), not x.is_observed))
             logger.info(f"the crystal of {lowest.formula} is {lowest.name} ({lowest.space_group})")
             with writing(folder, CONTINUE):
                 write_frames(path, [idealise(units[lowest.name], _TOLERANCE_A)])
