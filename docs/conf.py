@@ -20,7 +20,10 @@ extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
 root_doc = "docs/index"  # pages lie where they are read: also in inputs/ and examples/
 include_patterns = ["README.md", "docs/**.md", "*/*/README.md"]
 include_patterns += ["examples/README.md", "examples/15-*/*/README.md", "examples/18-*/*/README.md"]
-include_patterns += ["examples/12-validation/hydrogen/README.md"]
+include_patterns += [
+    "examples/12-validation/hydrogen/README.md",
+    "examples/12-validation/tables.md",
+]
 include_patterns += ["lammps_plugin/README.md", "CHANGELOG.md", "CONTRIBUTING.md"]
 exclude_patterns = ["tests", "build", ".venv"]
 html_theme = "furo"

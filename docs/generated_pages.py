@@ -148,7 +148,7 @@ def run_file(title: str, kind: type) -> str:
         pairs = ([f"`{f'[{x}] {key}'.strip()}`" for x, key in pair] for pair in moved.items())
         former = [f"{old} for {new}" for new, old in pairs]
         former += ["the second crystal and `names` in `[transition]`"] if kind is LearnInput else []
-        parts.append(f"The spellings of 0.2.0 work too: {', '.join(former)}.\n")
+        parts.append(f"These spellings work too: {', '.join(former)}.\n")
     return "\n".join(parts)
 
 

@@ -1,7 +1,7 @@
 """Repeat all that the validation claims, in a copy of the examples and of the manual.
 
 The stored results stay as they are. A command that has succeeded is not repeated, and the others
-resume. At the end, docs/validation-tables.md in the copy has the new rows.
+resume. At the end, tables.md in the copy has the new rows.
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ def main() -> None:
         make_copy(options.folder)
     if failed := run_commands(list_commands(root), options.folder):
         sys.exit("\n".join(["error: these commands failed; start again to resume them:", *failed]))
-    print(f"the new rows are in {options.folder / 'docs' / 'validation-tables.md'}")
+    print(f"the new rows are in {options.folder / SCRIPTS / 'tables.md'}")
 
 
 if __name__ == "__main__":

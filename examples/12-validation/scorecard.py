@@ -256,7 +256,7 @@ def scores(work: Path, material: Material) -> Iterator[tuple[str, str, float, li
 
 
 def summary(title: str, rows: list[tuple[str, str, float, list[float]]]) -> str:
-    """A row of the table in docs/validation-tables.md."""
+    """A row of the table in tables.md."""
     z = np.array([miss / np.array(spreads) for _, _, miss, spreads in rows]).T
     cells = [f"{np.sqrt(np.mean(x**2)):.2f} ({(abs(x) > 3).sum()})" for x in z]
     return f"| {title} | {len(rows)} | {' | '.join(cells)} |"

@@ -19,7 +19,7 @@ import survey
 from quorum_md import figures
 
 MANUAL = survey.HERE.parents[1] / "docs"
-PAGES = MANUAL / "validation.md", MANUAL / "validation-tables.md"
+PAGES = MANUAL / "validation.md", survey.HERE / "tables.md"
 KINDS = {"eam": "EAM", "meam": "MEAM", "tersoff": "Tersoff", "sw": "Stillinger–Weber"}
 ENDS = {"0": "finished", "1": "with a shortfall", "2": "refused", "3": "stopped"}  # by exit code
 ALL_OK = "whole, and all melting is *ok*"

@@ -33,8 +33,8 @@ from quorum_md import figures
 from quorum_md.base.files import write_atomically
 from quorum_md.figures.draw import draw_across
 
-PAGE = HERE.parents[1] / "docs" / "validation-tables.md"
-SUMMARY = PAGE.with_name("validation.md")
+PAGE = HERE / "tables.md"
+SUMMARY = HERE.parents[1] / "docs" / "validation.md"
 HEADER = "quantity", "system", "published", "method and source", "ours", "z", "minutes", "version"
 COVERAGE_HEADER = (
     *("quantity", "committees", "truth", "rms miss", "± sampling", "± model"),
@@ -419,7 +419,7 @@ def main() -> None:
         write_atomically(stored, json.dumps(measured, indent=1) + "\n")
         for page in PAGE, SUMMARY:
             write_atomically(page, with_tables(page.read_text(encoding="utf-8"), measured))
-        draw(rows_of(measured), PAGE.with_name("validation.png"))
+        draw(rows_of(measured), SUMMARY.with_name("validation.png"))
 
 
 if __name__ == "__main__":

@@ -44,7 +44,7 @@ def test_every_job_is_a_valid_run_file_with_default_boxes(binaries, tmp_path, mo
 
 
 def test_the_page_has_the_stored_outcomes(binaries):
-    page = (FOLDER.parents[1] / "docs" / "validation-tables.md").read_text(encoding="utf-8")
+    page = (FOLDER / "tables.md").read_text(encoding="utf-8")
     assert binaries.format_table(json.loads(binaries.STORED.read_text())) in page
 
 

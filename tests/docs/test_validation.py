@@ -47,12 +47,11 @@ def test_the_page_has_every_row_as_it_was_measured(script, tmp_path):
             assert new.size == shown.size
 
 
-def test_the_readme_has_the_figures_of_the_table(script):
+def test_the_summary_has_the_figures_of_the_table(script):
     rows = script["melting_from_dft"](MEASURED)
     misses = [abs(x.ours[0] / x.truth[0] - 1) for x in rows if x.ours and x.ours[2] == "ok"]
-    readme = (ROOT / "README.md").read_text()
-    assert f"[{len(misses)} of {len(rows)} melting points]" in readme
-    assert f"within {100 * max(misses):.1f} % of" in readme
+    cells = f"| {len(misses)} of {len(rows)} | {100 * max(misses):.1f} % |"
+    assert cells in script["SUMMARY"].read_text()
 
 
 def test_the_readme_has_the_ratios_of_the_comparison_with_calphy():
@@ -68,11 +67,8 @@ def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
     page, tables = (path.read_text() for path in survey["PAGES"])
     assert survey["fill_page"](page) == page and "<!-- checks -->" in page
     assert survey["fill_page"](tables) == tables and "<!-- binaries -->" in tables
-    (counts,) = re.findall(r"(?m)^\| all \| (\d+) \| (\d+) \| \d+ \|$", page)
-    assert "[{1} of {0} melting points]".format(*counts) in (ROOT / "README.md").read_text()
     outcomes = [*map(survey["name_outcome"], survey["read_measured"](survey["binary_survey"]))]
-    binaries = f"{outcomes.count(survey['ALL_OK'])} of {len(outcomes)}"
-    assert f"[{binaries} binary diagrams]" in (ROOT / "README.md").read_text()
+    assert f"| {survey['ALL_OK']} | {outcomes.count(survey['ALL_OK'])} |" in page
     survey["draw_deviations"](tmp_path / "survey.png")
     assert (tmp_path / "survey.png").exists()
 
