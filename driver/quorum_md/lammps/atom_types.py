@@ -1,4 +1,4 @@
-"""The elements that a potential takes its atom types for."""
+"""Find out which element each atom type of a LAMMPS potential stands for."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def _name_labelled_types(commands: Commands) -> list[str]:
 
 
 def is_kim(words: Sequence[str], action: str) -> bool:
-    """Return whether a command is `kim ACTION`, in its present or its former spelling."""
+    """Return whether the `words` of a command begin with `kim ACTION` or `kim_ACTION`."""
     return [*words[:2]] == ["kim", action] or words[0] == f"kim_{action}"
 
 
@@ -75,7 +75,7 @@ def element_of(name: str) -> str:
 
 
 def element_by_mass(mass_Da: float, expected: str) -> str:
-    """Return the element that has a natural mass; the expected one if that fits, or none does."""
+    """Return the element with this natural mass, or `expected` if that fits or none does."""
     distances_Da = abs(atomic_masses[2:] - mass_Da)  # tables without a mass have 1, as hydrogen
     if abs(look_up_mass_Da(expected) - mass_Da) < _SAME_DA or distances_Da.min() > _SAME_DA:
         return expected
@@ -94,7 +94,10 @@ def describe_wrong_order(names: Sequence[str], elements: Sequence[str]) -> str:
 
 
 def has_other_elements(names: Sequence[str], elements: Sequence[str]) -> bool:
-    """Return whether a type is of another element, other than as a twin of a correct type."""
+    """Return whether the potential's type `names` disagree with the user's `elements`.
+
+    A mismatch is allowed if the type duplicates an element that another type has correctly.
+    """
     pairs = [(element_of(a), element_of(b)) for a, b in zip(names, elements, strict=True)]
     return any((found, found) not in pairs for found, _ in pairs)
 

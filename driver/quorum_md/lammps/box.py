@@ -1,4 +1,4 @@
-"""A periodic box of atoms in a LAMMPS instance of this process, and its volume at rest."""
+"""A periodic box of atoms in an in-process LAMMPS instance, and its static volume relaxation."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Spare(NamedTuple):
 
 
 class Spares:
-    """The instances of one rank. Use it in a `with` statement, which closes them."""
+    """A cache of one rank's empty LAMMPS instances; a `with` statement closes them."""
 
     def __init__(self) -> None:
         self._kept: dict[Hashable, Spare] = {}
@@ -64,11 +64,11 @@ class Spares:
             self._kept.popitem()[1].instance.close()
 
     def take(self, key: Hashable) -> Spare | None:
-        """Return an instance that was kept under a key, if there is one."""
+        """Remove and return the instance stored under `key`, or None if there is none."""
         return self._kept.pop(key, None)
 
     def keep(self, key: Hashable, spare: Spare) -> None:
-        """Keep an emptied instance, and close the oldest one if there are too many."""
+        """Store an emptied instance under `key`, and close the oldest if there are too many."""
         if former := self._kept.pop(key, None):
             former.instance.close()
         self._kept[key] = spare
@@ -102,11 +102,12 @@ def empty_instance(instance: Any) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# A periodic box of atoms in a LAMMPS instance of this process, and its volume at rest.
+# The box, and the search for its volume of lowest enthalpy.
 
-_SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
-_LEAP = _SCAN**5
-_DENSEST = 0.4  # volume of a credible minimum, over that by the radii or of an outer one
+_SCAN_FACTOR = 1.02  # factor on lengths in one step of the search
+_MOST_SCANS = 60
+_LEAP_FACTOR = _SCAN_FACTOR**5
+_MIN_VOLUME_RATIO = 0.4  # least credible volume, relative to the guess or to an outer minimum
 
 
 class Frame(NamedTuple):
@@ -118,6 +119,7 @@ class Frame(NamedTuple):
 
     @classmethod
     def last_of(cls, block: Mapping[str, Any]) -> Frame:
+        """Return the last frame of a block of dynamics, from the block's stored arrays."""
         return cls(block["cell_A"], block["scaled"], block["types"])
 
 
@@ -125,8 +127,10 @@ class FilledBox(Replica):
     """A LAMMPS instance with one frame and a potential; use it in a `with` statement.
 
     Args:
-        log: the file that gets the log, which is emptied first.
-        commands: those of the potential; by default as the user gave them.
+        comm: The mpi4py communicator of the instance.
+        label: Name of the box in error messages.
+        log: Path of the log file, which is emptied first.
+        commands: The commands that define the potential; by default `potential.commands`.
     """
 
     may_shear = False  # a box with right angles is triclinic all the same
@@ -151,6 +155,7 @@ class FilledBox(Replica):
 
     @property
     def needs_stress(self) -> bool:
+        """Always True: a box is assumed to rely on the stress of its potential."""
         return True
 
     def __enter__(self) -> Self:
@@ -180,7 +185,7 @@ class FilledBox(Replica):
         self.close()
 
     def _identify(self) -> Hashable:
-        """Return all that an empty instance has kept of this box."""
+        """Return the cache key: all settings of this box that an emptied instance retains."""
         table = self.potential.table
         commands = *self.potential.head, *self.commands
         return id(self.comm), commands, table.elements, table.arguments, self._is_triclinic
@@ -190,11 +195,12 @@ class FilledBox(Replica):
         return bool(self.may_shear or np.tril(self.frame.cell_A, -1).any())
 
     def execute(self, command: str) -> None:
+        """Run one LAMMPS command, and note if it prevents the reuse of the instance."""
         self.is_reusable = self.is_reusable and is_transient(command)
         super().execute(command)
 
     def prepare(self) -> None:
-        """Add what a kind of box needs, once it has its atoms and its potential."""
+        """Add the commands of a subclass, once the atoms and the potential are defined."""
 
     def _refill(self, spare: Spare) -> None:
         self.lmp = spare.instance
@@ -215,6 +221,7 @@ class FilledBox(Replica):
         self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(elements, 1)))
 
     def fill(self) -> None:
+        """Create the box and the atoms in a newly opened instance, and load the potential."""
         table, frame = self.potential.table, self.frame
         (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
         region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
@@ -245,20 +252,21 @@ class FilledBox(Replica):
         self.keep_lists_whole()
 
     def do(self, *commands: str) -> None:
+        """Run LAMMPS commands in order."""
         for command in commands:
             self.execute(command)
 
     def set_up(self) -> float:
-        """Take in all commands so far, and return the potential energy in eV."""
+        """Run a set-up (`run 0`), and return the potential energy in eV."""
         self.do("run 0 post no")
         return self.energy_eV()
 
     def scale(self, factor: float) -> None:
-        """Scale the box and the positions."""
+        """Multiply all lengths of the box, and the positions, by `factor`."""
         self.set_cell(factor * self.cell_A)
 
     def set_cell(self, cell_A: Array) -> None:
-        """Change the box to a cell (3, 3), with the same scaled positions."""
+        """Set the cell (3, 3; vectors as rows, lower triangular) at fixed scaled positions."""
         (x, _, _), (xy, y, _), (xz, yz, z) = cell_A.tolist()
         words = f"x final 0 {x!r} y final 0 {y!r} z final 0 {z!r}"
         if self.lmp.extract_setting("triclinic"):
@@ -267,6 +275,7 @@ class FilledBox(Replica):
 
     @property
     def cell_A(self) -> Array:
+        """The current cell (3, 3), lower triangular, with the vectors as rows."""
         x, y, z, xy, xz, yz = *self.lengths, *self.box()[6:]
         return np.array([[x, 0, 0], [xy, y, 0], [xz, yz, z]])
 
@@ -278,16 +287,22 @@ class FilledBox(Replica):
     def relax_volume(self, pressure_GPa: float, is_guess: bool) -> bool:
         """Scale the box downhill to the nearest minimum of U + PV; False if there is none.
 
-        With `is_guess`, its lengths come from the radii of the atoms.
+        Args:
+            is_guess: The lengths are only a guess from atomic radii, so smaller boxes are tried
+                too.
         """
         first_A = self.cell_A
         is_found = self._find_minimum(pressure_GPa, is_guess)
         found_A = self.cell_A
-        if is_guess and is_found and np.linalg.det(found_A) < _DENSEST * np.linalg.det(first_A):
-            # the leap may have passed the true crystal, into a hole with a bottom
+        if (
+            is_guess
+            and is_found
+            and np.linalg.det(found_A) < _MIN_VOLUME_RATIO * np.linalg.det(first_A)
+        ):
+            # the large first step may have passed the true minimum, into a hole of finite depth
             self.set_cell(first_A)
             is_nearer = self._find_minimum(pressure_GPa, False)
-            if not (is_nearer and np.linalg.det(found_A) < _DENSEST * self.volume_A3):
+            if not (is_nearer and np.linalg.det(found_A) < _MIN_VOLUME_RATIO * self.volume_A3):
                 self.set_cell(found_A)
                 self.set_up()
         return is_found
@@ -297,12 +312,14 @@ class FilledBox(Replica):
         guard = self.make_guard(pressure_GPa)
         # the radii of some metals are so large that a model's energy falls outwards from there
         if is_guess:
-            factors = (1.0, 1 / _LEAP, 1 / _LEAP)
+            factors = (1.0, 1 / _LEAP_FACTOR, 1 / _LEAP_FACTOR)
             tried_eV = [self._scale_to_enthalpy_eV(x, pressure_GPa) for x in factors]
-            self.scale(_LEAP ** (2 - int(np.argmin(tried_eV))))
+            self.scale(_LEAP_FACTOR ** (2 - int(np.argmin(tried_eV))))
         with suppress(CollapseError):
             return self._descend(pressure_GPa, guard)
-        self.set_cell(_LEAP**2 * first_A)  # the start may have been beyond the rim of the hole
+        self.set_cell(
+            _LEAP_FACTOR**2 * first_A
+        )  # the start may have been beyond the rim of the hole
         with suppress(CollapseError):
             return self._descend(pressure_GPa, guard)
         return False
@@ -315,7 +332,7 @@ class FilledBox(Replica):
     def _descend(self, pressure_GPa: float, guard: CollapseGuard) -> bool:
         """Scale the box in small steps, and return whether they have reached a minimum."""
         here_eV = self._scale_to_enthalpy_eV(1.0, pressure_GPa)
-        step = 1 / _SCAN
+        step = 1 / _SCAN_FACTOR
         for number in range(_MOST_SCANS):
             if (there_eV := self._scale_to_enthalpy_eV(step, pressure_GPa)) < here_eV:
                 guard.check_volume(self.volume_A3)
@@ -324,7 +341,7 @@ class FilledBox(Replica):
             self.scale(1 / step)
             if number and there_eV > here_eV:
                 return True
-            step = _SCAN
+            step = _SCAN_FACTOR
         return False
 
 
@@ -336,7 +353,7 @@ def include_script(potential: ForceField, log: Path) -> list[str]:
 
 
 def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
-    """The message for atoms whose box has no minimum of the enthalpy."""
+    """Return the error message for a structure without an enthalpy minimum at this pressure."""
     return (
         f"has no volume of lowest enthalpy at {pressure_GPa:g} GPa near "
         f"{atoms.get_volume() / len(atoms):.3g} Å³ per atom, as it collapses or flies apart; "
@@ -346,7 +363,7 @@ def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
 
 @contextmanager
 def trial_log(file: InputFile[Any]) -> Iterator[Path]:
-    """A temporary log for boxes that try the potential of a run file, whose errors then name it."""
+    """Yield a temporary log path for testing a potential; errors then cite its run file."""
     with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
         try:
             yield Path(folder) / "log.lammps"

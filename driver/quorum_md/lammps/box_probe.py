@@ -21,13 +21,14 @@ class ProbedFrame(NamedTuple):
     probe: Probe
 
     def write(self, folder: Path) -> None:
+        """Write the frame and its probe to probe.json in `folder`, which is created if needed."""
         frame: dict[str, Any] = {key: x.tolist() for key, x in self.frame._asdict().items()}
         with writing(folder, CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
         write_atomically(folder / FILE, to_json(FORMAT.stamped(frame | self.probe.as_json())))
 
     def check_same(self, probe: Probe, folder: Path) -> None:
-        """Raise `QuorumError` if a new probe of this frame is of another potential."""
+        """Raise `QuorumError`, citing `folder`, if a new probe shows a different potential."""
         if change := probe.describe_change(self.probe):
             raise QuorumError(
                 f"{folder}: was run with another potential ({change}); change "
@@ -46,7 +47,7 @@ def read_probed_frame(folder: Path) -> ProbedFrame | None:
 
 
 def add_types(frame: Frame, types: Sequence[int]) -> Frame:
-    """Return a frame in which some atoms have been given those of these types that it lacks."""
+    """Return a copy of a frame in which some atoms are changed to any missing `types`."""
     lacking = sorted({*types} - {*frame.types.tolist()})
     changed = frame.types.copy()
     for k, kind in enumerate(lacking):

@@ -36,11 +36,12 @@ _LOOSE = 1.1  # first guess of a bond, in sums of covalent radii: the search com
 
 
 def read_cell(file: InputFile[Any], name: str, is_alloy: bool = False, index: str = "-1") -> Atoms:
-    """The crystal in a file that a run file names; raises `QuorumError` about the key `file`.
+    """Read a crystal from the file `name`; raise `QuorumError` about the key `file`.
 
     Args:
-        is_alloy: the run file says who occupies the sites, so that elements may share them.
-        index: the frame; by default the last, which is the end of a relaxation.
+        file: The run file, from whose folder `name` is resolved.
+        is_alloy: The run file gives the occupation of the sites, so elements may share sites.
+        index: The frame to read; by default the last, which is the end of a relaxation.
     """
     (atoms,) = read_sites(file.place(name), index, is_alloy)
     atoms.pbc = True
@@ -60,12 +61,14 @@ _WITH_C = ("hcp", "wurtzite", "bct", "tetragonal", "orthorhombic", "mcl")
 def named_cell(
     structure: str, formula: str, a_A: float = 0.0, c_A: float = 0.0, shapes: Sequence[str] = ()
 ) -> Atoms:
-    """The cell of a lattice of `ase.build.bulk`; raises `QuorumError` about the key `structure`.
+    """Build a unit cell with `ase.build.bulk`; raise `QuorumError` about the key `structure`.
 
     Args:
-        a_A, c_A: lattice parameters. Without them the bonds are a little longer than the radii of
-            their atoms, and c/a is ideal.
-        shapes: "cubic" or "orthorhombic"; the first that the lattice has, or else it is primitive.
+        structure: Name of the lattice, such as "fcc" or "rocksalt".
+        a_A, c_A: Lattice parameters. By default the bonds are a little longer than the sum of the
+            atomic radii, and c/a is ideal.
+        shapes: Preferred cells, "cubic" or "orthorhombic". The first that the lattice has is built,
+            or else the primitive cell.
     """
     if c_A and structure not in _WITH_C:
         warn(f"c_A: is not used, as {structure} has one lattice parameter; remove it")
@@ -88,7 +91,7 @@ def named_cell(
 
 
 def _order_for_fluorite(formula: str) -> str:
-    """A formula that begins with its rarer element, which ASE then puts on the fcc sites.
+    """Reorder a formula to begin with its rarer element, which ASE puts on the fcc sites.
 
     In the other lattices of `COMPOUNDS` both sites are alike, so that the order does not matter.
     """
@@ -106,7 +109,11 @@ def _order_for_fluorite(formula: str) -> str:
 
 
 def correct_former_formula(structure: str, formula: str) -> str:
-    """Return SiMg2 for Mg2Si as fluorite, which had wrong sites up to 0.3.0; "" for any other."""
+    """Return an antifluorite formula with its rarer element first, as SiMg2 for Mg2Si.
+
+    Returns "" for any other structure or formula. Old folders may have such a crystal with its
+    atoms on the wrong sites; see `FORMER_ANTIFLUORITE`.
+    """
     counts = counts_of(formula)
     if structure != "fluorite" or [*counts.values()] != [2, 1]:
         return ""
@@ -114,12 +121,12 @@ def correct_former_formula(structure: str, formula: str) -> str:
 
 
 def sites_of(atoms: Atoms) -> Atoms:
-    """A periodic copy with nothing but elements, positions and cell."""
+    """Return a periodic copy that has only the elements, the positions and the cell."""
     return Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=True)
 
 
 def with_loose_bonds(atoms: Atoms) -> Atoms:
-    """Scale a structure so that its tightest bond is a little longer than its atoms' radii."""
+    """Scale a structure in place until its tightest bond slightly exceeds the sum of radii."""
     finder = NeighborList(cutoff=1.5 * nearest_distance(atoms), full_list=False)
     first, second, lengths_A = finder.compute(
         atoms.positions, periodic_box(atoms), atoms.pbc, "ijd"
@@ -132,21 +139,22 @@ def with_loose_bonds(atoms: Atoms) -> Atoms:
 
 
 def nearest_distance(atoms: Atoms) -> float:
-    """Shortest distance of two atoms in Å, images included."""
+    """Return the shortest distance between two atoms in Å, periodic images included."""
     reach = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
     return float(find_pairs(atoms, reach)[2].min())
 
 
 def on_grid(values: Any, n_per_unit: float) -> list[Any]:
-    """Coordinates as whole numbers for a fingerprint, which rounding errors do not change."""
+    """Round `values` times `n_per_unit` to integers, so that a fingerprint ignores tiny errors."""
     # the odd offset keeps the simple fractions of a lattice away from rounding boundaries
     return [*np.rint(n_per_unit * np.array(values) + 0.2137).astype(np.int64).tolist()]
 
 
 def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
-    """Refuse a melt in [phases] unless it has the composition of a crystal, within one atom.
+    """Raise `QuorumError` unless a melt has the composition of the crystal, within one atom.
 
-    `table` is that of the crystal, whose `_melt` has the formula if there is one.
+    `table` names the crystal's table in the run file. Its `_melt` is the formula of the melt in
+    [phases], if there is one.
     """
     if not (formula := getattr(file.settings, table)._melt):
         return
@@ -168,7 +176,7 @@ def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
 
 
 def read_magnetic_cell(file: InputFile[Any], name: str, is_alloy: bool = False) -> Atoms | None:
-    """Return the cell in a file with its initial moments, or None if it is not magnetic."""
+    """Read a cell as `read_cell` does, with its initial moments; None if it is not magnetic."""
     cell = read_cell(file, name, is_alloy)
     moments = read_initial_moments(cell)
     if not np.isfinite(moments).all():

@@ -1,4 +1,4 @@
-"""The lines that TensorFlow and DeePMD-kit write at every start, which bury those of a command."""
+"""Filter out the start-up messages of TensorFlow and DeePMD-kit, which bury a command's output."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _OF_CUDA = "(DeePMD-kit|implib-gen): .*libcudart"
 
 
 def hide_chatter() -> None:
-    """Drop these lines from the output of this process, if TensorFlow is installed.
+    """Drop harmless start-up messages from this process's output, if TensorFlow is installed.
 
-    They come from compiled code. The filter is a program, so that the words of a crash still pass.
+    They come from compiled code. The filter is a separate process, so crash messages still get out.
     """
     if not (find_spec("tensorflow") and shutil.which("grep")):
         return

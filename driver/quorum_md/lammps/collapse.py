@@ -1,6 +1,6 @@
-"""The guard against the holes of a potential, in which the energy falls as atoms approach.
+"""Detect holes of a potential, in which the energy falls as atoms approach each other.
 
-Its scale is the repulsion of screened nuclei, as in `pair_style zbl`. That is below 20 eV for the
+The test uses the repulsion of screened nuclei, as in `pair_style zbl`. It is below 20 eV for the
 shortest chemical bonds, and needs no radii, which fail for hydrogen and at high pressure.
 """
 
@@ -20,7 +20,7 @@ from ..units import COULOMB_EV_A, EV_A3_GPA
 
 HALT = "quorum_collapse"  # the ID of the fix that ends a run at the limits of the volume
 AGAINST_HOLES = "give the potential a repulsive core, or fit it to hot and compressed structures"
-GUARD_STEPS = 100  # between two looks at the pairs of a run
+GUARD_STEPS = 100  # between two checks of a run for overlapping atoms
 _SCREENING = ((0.18175, 3.19980), (0.50986, 0.94229), (0.28022, 0.40290), (0.02817, 0.20162))
 _DISTANCES_A = np.geomspace(0.02, 3.0, 500)
 _PACKED_EV = 100.0  # largest repulsion of an atom by 12 neighbours at zero pressure; osmium has 22
@@ -64,13 +64,13 @@ def has_overlap(atoms: Atoms) -> bool:
 
 
 def check_forces(forces_eV_A: Array) -> None:
-    """Raise `CollapseError` if the last forces of a failed run have diverged."""
+    """Raise `CollapseError` if the last forces (N, 3) of a failed run have diverged."""
     if not np.abs(forces_eV_A).max(initial=0.0) < _MOST_FORCE_EV_A:
         raise CollapseError("the forces diverge")
 
 
 class CollapseGuard:
-    """The limits of one box, which begins with these atoms and this volume.
+    """Detects the collapse or explosion of one box, given its atoms and initial volume.
 
     Attributes:
         least_volume_A3: the volume below which the box has collapsed.
@@ -90,9 +90,10 @@ class CollapseGuard:
     def list_halt_commands(self, n_steps: int, action: str = "continue") -> list[str]:
         """Return commands that end a run at the limits of the volume, where it would stall.
 
-        They test it every `n_steps`. In a run with `pre no`, LAMMPS then evaluates all energies and
-        members, so these should be steps that are recorded anyway.
-        `action` is the value of the keyword `error` of fix halt.
+        Args:
+            n_steps: Interval of the test. In a run with `pre no`, LAMMPS then evaluates all
+                energies and members, so choose steps that are recorded anyway.
+            action: Value of the keyword `error` of fix halt.
         """
         return [
             f"variable {HALT} equal (vol<{self.least_volume_A3!r})||(vol>{self._most_volume_A3!r})",
@@ -110,7 +111,10 @@ class CollapseGuard:
     def check(self, atoms: Atoms, forces_eV_A: Array, atoms_per_molecule: int = 1) -> None:
         """Raise `CollapseError` as `check_volume` does, or if overlapping atoms attract.
 
-        Consecutive atoms that form a molecule may do so, as a model may have very short bonds.
+        Args:
+            forces_eV_A: Forces (N, 3) on the atoms.
+            atoms_per_molecule: Number of consecutive atoms that form a molecule. Pairs within a
+                molecule are exempt, as a model may have very short bonds.
         """
         self.check_volume(atoms.get_volume())
         pairs, vectors_A, distances_A = _find_overlaps(atoms)

@@ -51,9 +51,16 @@ def read_echo(replica: Replica) -> list[list[str]]:
 def write_out(
     name: str, head: Sequence[str], text: str, n_types: int, arguments: tuple[str, ...]
 ) -> list[str]:
-    """Run a script in an empty box on this rank, and return its commands; raises `QuorumError`.
+    """Run a script in a dummy box, and return the commands of its potential as LAMMPS ran them.
 
-    `head` has the commands that come before the box.
+    Only this rank takes part. Raises `QuorumError` if LAMMPS refuses the script.
+
+    Args:
+        name: Name of the script, for error messages.
+        head: Commands that come before the box.
+        text: The script that follows the box.
+        n_types: Number of atom types.
+        arguments: Options for LAMMPS's command line.
     """
     from mpi4py import MPI
 

@@ -19,7 +19,11 @@ from .chatter import hide_chatter
 def main(
     model: str, device: str, dtype: str, extensions: str, local_rank: str, driven_by: str = "mean"
 ) -> None:
-    """Load a model and answer until the last simulation ends."""
+    """Load a model, and answer requests on the socket until the last simulation ends.
+
+    The arguments come from the command line, and are the fields of `ModelChoice` in
+    `models.serving.server`.
+    """
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1):
         signal.signal(number, signal.SIG_IGN)  # LAMMPS handles them; this process ends with it
     link = socket.socket(fileno=os.dup(0))

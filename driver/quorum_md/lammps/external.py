@@ -116,7 +116,7 @@ def attach(
 
 @contextmanager
 def own_blas() -> Iterator[None]:
-    """Let torch, if it is imported now, keep its BLAS: with a part of LAMMPS's it would crash."""
+    """Make torch, if imported in this context, use its own BLAS; a mix with LAMMPS's crashes."""
     flags = sys.getdlopenflags()
     if any(hasattr(ctypes.CDLL(None), name) for name in ("sgemm_", "cblas_sgemm_batch")):
         sys.setdlopenflags(flags | getattr(os, "RTLD_DEEPBIND", 0))

@@ -12,13 +12,13 @@ from ..errors import QuorumError
 from .replica import TYPE, Replica, X
 
 _MOVE_A = 0.15
-_SAME_PART = 0.05  # of the change of the energy, which rounding may leave
+_ROUNDING_FRACTION = 0.05  # of the change of the energy, which rounding may leave
 
 
 def check_writes(replica: Replica) -> None:
-    """Raise `QuorumError` unless written positions and types act as those of LAMMPS's commands do.
+    """Raise `QuorumError` if KOKKOS ignores positions or types that are written from Python.
 
-    The instance has the same atoms afterwards.
+    The replica has the same atoms afterwards.
     """
     replica.sort_ids()
     replica.execute("run 0 post no")
@@ -35,7 +35,7 @@ def check_writes(replica: Replica) -> None:
         change_eV = replica.energy_eV() - before_eV
         replica.place(before, 1.0, forces=False)
         left_eV = replica.energy_eV() - before_eV
-        if abs(left_eV) > _SAME_PART * abs(change_eV) + 1e-6 * abs(before_eV):
+        if abs(left_eV) > _ROUNDING_FRACTION * abs(change_eV) + 1e-6 * abs(before_eV):
             raise QuorumError(
                 f"KOKKOS does not take the {name} that quorum writes: the energy is {left_eV:.3g} "
                 "eV off; leave out `-k on`, or take another release of LAMMPS"

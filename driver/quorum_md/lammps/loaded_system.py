@@ -1,4 +1,4 @@
-"""A LAMMPS instance in the terms of `averages.exchange_condition`."""
+"""Describe a LAMMPS instance as the `LoadedSystem` of `averages.exchange_condition`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Snapshot(NamedTuple):
 
 
 def take_snapshot(replica: Replica) -> Snapshot:
-    """Return the present system of an instance that has atoms, on all its ranks."""
+    """Return the current system of a replica that has atoms; all its ranks must call this."""
     configuration = replica.configuration()
     groups = replica.gather(replica.local("mask"))
     masses_Da = replica.read_masses_Da()
@@ -46,14 +46,14 @@ def take_snapshot(replica: Replica) -> Snapshot:
 
 
 def convert_box(box: Array) -> Array:
-    """Return the cell (3, 3) of a box, with the vectors as columns."""
+    """Convert a box (9,), as in `Configuration`, to a cell (3, 3) with the vectors as columns."""
     cell_A = np.diag(box[3:6] - box[:3])
     cell_A[np.triu_indices(3, 1)] = box[6:]
     return cell_A
 
 
 def describe_changes(before: Snapshot, after: Snapshot) -> str:
-    """Return the parts of a system that have changed, as "the box, the velocities"; or ""."""
+    """Name what differs between two snapshots, as "the box, the velocities"; "" if nothing."""
     if before.rows.shape != after.rows.shape:
         return "the number of atoms"
 
@@ -99,7 +99,7 @@ _VALUE = "quorum_value"
 
 
 def read_settings(replica: Replica) -> Script:
-    """Return the settings that an instance has run, with the values of its constant variables."""
+    """Parse the commands in a replica's log, and evaluate the variables that are constant."""
     replica.lmp.flush_buffers()
     script = read_script_of_state(replica.log) if replica.comm.rank == 0 else None
     script = replica.comm.bcast(script)
@@ -115,7 +115,11 @@ def read_settings(replica: Replica) -> Script:
 
 
 def describe_system(replica: Replica, script: Script) -> LoadedSystem:
-    """Describe an instance that has run the script of its dynamics; all its ranks must call."""
+    """Describe the atoms, constraints, swaps and cell motion of a replica.
+
+    The replica must have run its dynamics script, which `read_settings` parses into `script`. All
+    its ranks must call this.
+    """
     configuration = replica.configuration()
     types = configuration.rows[:, TYPE].astype(int)
     selector = _Selector(replica)
@@ -164,7 +168,7 @@ class _Selector:
 
 
 def _find_held(script: Script, selector: _Selector, velocities: Array) -> Mask:
-    """Return (N, 3) the coordinates that no fix integrates, or that rest without a force."""
+    """Return a mask (N, 3) of the fixed coordinates: not integrated, or at rest without force."""
     fixes = script.fixes.values()
     held = np.ones(velocities.shape, dtype=bool)
     for fix in (x for x in fixes if x.has_role(Role.INTEGRATOR) or x.row is UNKNOWN_STYLE):

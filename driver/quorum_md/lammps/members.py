@@ -1,4 +1,4 @@
-"""The members of a committee among the parts of hybrid/scaled, as their forces reveal them."""
+"""Identify the members of a committee among the sub-styles of hybrid/scaled, by their forces."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ Groups = list[list[Term]]
 
 
 def group_terms(terms: Sequence[Term], forces_eV_A: Array) -> Groups:
-    """Return the terms of each of K members with similar forces; none if there is no committee.
+    """Group the terms into K members with similar forces; [] if they form no committee.
 
-    Each of these terms has the factor 1/K. `forces_eV_A` are those of the whole potential, whose
-    other terms all members share.
+    Each grouped term has the factor 1/K. `forces_eV_A` (N, 3) are the forces of the whole
+    potential, whose other terms all members share.
     """
     committees = []
     for size in range(2, len(terms) + 1):
@@ -97,7 +97,10 @@ def measure_deviation(groups: Groups, forces_eV_A: Array) -> float:
 
 
 def explain_no_committee(terms: Sequence[Term], forces_eV_A: Array) -> str:
-    """Return why some terms are no committee, with advice that keeps the size of the energy."""
+    """Explain why the terms form no committee, with advice that keeps the energy scale.
+
+    `forces_eV_A` (N, 3) are the forces of the whole potential.
+    """
     total = sum(x.factor for x in terms)
     if measure_deviation([[x] for x in terms], forces_eV_A) >= _MOST_DEVIATION:
         fact = f"the parts {', '.join(x.name for x in terms)} of hybrid/scaled have unlike forces"
@@ -156,7 +159,12 @@ def list_parts(commands: Commands, n_types: int) -> list[Part]:
 
 
 def scale_parts(words: Sequence[str], names: Collection[str], factor: int) -> list[str]:
-    """Return a command `pair_style hybrid/scaled` in which some parts have a further factor."""
+    """Multiply the factors of some sub-styles in a `pair_style hybrid/scaled` command.
+
+    Args:
+        words: The words of the command; a changed copy is returned.
+        names: The sub-styles to multiply by `factor`, named as in `Part.name`.
+    """
     scaled = [*words]
     for place, word in enumerate(words):
         if word in names or f"{word} {words[: place + 1].count(word)}" in names:
@@ -165,7 +173,7 @@ def scale_parts(words: Sequence[str], names: Collection[str], factor: int) -> li
 
 
 def list_pairs(words: Sequence[str], n_types: int) -> list[tuple[int, int]]:
-    """Return the pairs of atom types that a pair_coeff sets."""
+    """Return the pairs of atom types (i ≤ j) that the `words` of a pair_coeff command set."""
     elements = words[4:][-n_types:]
     types = [k for k in range(1, n_types + 1) if "NULL" not in elements[k - 1 : k]]
     return [

@@ -30,12 +30,13 @@ _HARMLESS_K = 30_000.0  # as the relaxation of a poor start may give
 
 
 def integrator(freedom: str, pressure: object, time: str, kelvin: object, more: str) -> str:
-    """The style and keywords of the fix that moves the atoms and the free variables of the box.
+    """Return the style and keywords of the fix that integrates the atoms and the cell.
 
     Args:
-        freedom: a key of `symmetry.FREEDOMS`.
-        pressure, time: target and relaxation time of the barostat, in the units of LAMMPS.
-        more: further keywords of fix nph.
+        freedom: The cell's degrees of freedom, a key of `symmetry.FREEDOMS`.
+        pressure, time: Target and relaxation time of the barostat, in the units of LAMMPS.
+        kelvin: Temperature that sets the mass of the barostat (`ptemp`).
+        more: Further keywords of fix nph.
     """
     if freedom == "fixed":
         return "nve"
@@ -91,11 +92,17 @@ class PlainRun:
     comm: Any = None  # MPI communicator of a rank, which may not start another program of MPI
 
     def run(self, title: str, ranks: int = 1) -> Change:
-        """Run LAMMPS; returns the reason if the dynamics fail or are halted.
+        """Run LAMMPS; return the reason if the dynamics fail or are halted, or else "".
 
-        Raises `QuorumError` if LAMMPS refuses the input, is killed, or cannot write.
+        Args:
+            title: Title of the progress bar.
+            ranks: Number of MPI ranks.
+
+        Raises:
+            QuorumError: LAMMPS refuses the input, is killed, or cannot write.
         """
-        code, output = self._exit_code(title, ranks), self.stem.with_suffix(".txt")
+        code = self._run_lammps(title, ranks)
+        output = self.stem.with_suffix(".txt")
         printed = output.read_text(errors="replace")
         if f"{_HALTED} for fix-id {HALT}" in printed:
             return change_by(CollapseError("the box collapses or explodes"))
@@ -105,13 +112,14 @@ class PlainRun:
             output.unlink()  # the log has the same
             return ""
         failure = f"{self.stem}.in: LAMMPS failed: {first_error(output)}"
-        # LAMMPS has many words for a run that explodes, but such a run passes without steps
+        # an explosion has many error messages; unlike bad input, it passes a run of zero steps
         trial = replace(self, stem=self.stem.with_name("trial"), steps=0, settling_steps=0)
-        if is_from_outside(code, output) or trial._exit_code(title, ranks):
+        if is_from_outside(code, output) or trial._run_lammps(title, ranks):
             raise QuorumError(failure)
         return Reason(Kind.RUN_FAILS, failure, level="invalid")
 
-    def _exit_code(self, title: str, ranks: int) -> int:
+    def _run_lammps(self, title: str, ranks: int) -> int:
+        """Write the input files, run LAMMPS, and return its exit code."""
         root, stem = self.potential.root, self.stem.absolute()
         source, log, output = (stem.with_suffix(suffix) for suffix in (".in", ".log", ".txt"))
         if self.restart is None:
@@ -139,7 +147,8 @@ class PlainRun:
         def word(suffix: str) -> str:
             return path_word(self.stem.with_suffix(suffix), self.potential.root)
 
-        potential, columns = self.potential, "step temp pe vol press lx ly lz"
+        potential = self.potential
+        columns = "step temp pe vol press lx ly lz"
         source = f"read_data {word('.data')}"
         velocities = f"velocity all create {self.start_K:.10g} {self.seed} mom yes"
         if self.restart:
@@ -154,7 +163,7 @@ class PlainRun:
             columns, of_atoms = f"{columns} c_virial", f"{of_atoms} f_potential[*]"
             modified += " format float %.10g"
         if self.limits:
-            lines += self._halt(self.limits)
+            lines += self._halt_extrapolation(self.limits)
             columns += " c_members[*]"
         guard = CollapseGuard([*self.atoms.symbols], self.atoms.get_volume(), self.pressure_GPa)
         lines += [
@@ -172,17 +181,19 @@ class PlainRun:
         return "\n".join(filter(None, lines)) + "\n"
 
     def _dynamics(self) -> list[str]:
-        """The commands that start thermostat, barostat and swaps, and let the phase settle."""
+        """Return the commands that start thermostat, barostat and swaps, and equilibrate."""
 
         def bath(kelvin: float, seed: int) -> str:
             words = f"{kelvin:.10g} {kelvin:.10g} {self.times[0]} {seed}"
             style = f"temp/csvr {words}" if self.keeps_dynamics else f"langevin {words} zero yes"
             return f"fix bath all {style}"
 
-        kelvin, more = self.temperature_K, "pchain 1" if self.may_flip else "pchain 1 flip no"
+        kelvin = self.temperature_K
+        more = "pchain 1" if self.may_flip else "pchain 1 flip no"
         pressure = self.pressure_GPa / LAMMPS_UNITS[self.potential.table.units].pressure_GPa
         style = integrator(self.freedom, f"{pressure:.10g}", self.times[1], f"{kelvin:.10g}", more)
-        move, settle = f"fix npt all {style}", f"run {self.settling_steps}"
+        move = f"fix npt all {style}"
+        settle = f"run {self.settling_steps}"
         if not self.settling_steps:
             return [move, bath(kelvin, self.seed), self.swaps]
         heating = "fix move all nve", bath(self.start_K, self.seed), settle
@@ -197,7 +208,8 @@ class PlainRun:
             "fix explosion all halt 1 v_is_exploding > 0.5 error soft",
         ]
 
-    def _halt(self, limits: Limits) -> list[str]:
+    def _halt_extrapolation(self, limits: Limits) -> list[str]:
+        """Return commands that halt the run if committee spread or strain exceed the limits."""
         n_members, spread_eV, strain = limits
         squares = "+".join(f"(c_members[{k}]-pe)^2" for k in range(1, n_members + 1))
         return [

@@ -2,9 +2,8 @@
 
 The plugin depends on LAMMPS (pip's, or else the `lmp` on PATH), torch and metatomic. So it is
 compiled where it runs, and cached under a hash of these and the sources.
-LAMMPS loads ``quorumplugin.so`` at every
-start; it uses neither torch nor LAMMPS's classes. The other libraries are opened when a style is
-used.
+LAMMPS loads ``quorumplugin.so`` at every start; that library uses neither torch nor LAMMPS's
+classes. The other libraries are opened when a style is used.
 
 Pip's LAMMPS calls `plugin_folder` at every start (entry point ``lammps.plugins``), so this module
 imports the standard library only.
@@ -39,20 +38,20 @@ ORDER_PART = "order.o"  # linked into the pair library, and into the library tha
 NEEDED = ("lammps", "torch", "metatomic-torch", "metatensor-torch", "metatensor-core")
 DATA = Path(__file__).resolve().parents[1] / "data"  # models that come with the package
 MONTHS = lammps_program.MONTHS
-_PORTABLE = (ORDER_PART, PAIR_PART, TORCH_PART)  # these hold no path of the package
+_PORTABLE = (ORDER_PART, PAIR_PART, TORCH_PART)  # these contain no path of the package
 _PARTS = (PLUGIN, *_PORTABLE)
 _PATH = "LAMMPS_PLUGIN_PATH"
 IN_COMMAND = "QUORUM_IN_COMMAND"  # set by `quorum`, which reports a plugin only where it needs one
 
 
 def lammps_date(version: str) -> str:
-    """The date that LAMMPS gives itself, "22 Jul 2025", from a wheel's version 2025.7.22.4.0."""
+    """Convert a wheel's version, 2025.7.22.4.0, to LAMMPS's release date, "22 Jul 2025"."""
     year, month, day = (int(x) for x in version.split(".")[:3])
     return f"{day} {MONTHS[month - 1]} {year}"
 
 
 def package_folder(name: str) -> Path:
-    """Folder of a package, found without importing it."""
+    """Find the folder of an installed package without importing it."""
     spec = importlib.util.find_spec(name)
     if spec is None or not spec.submodule_search_locations:
         cure = how_to_install_lammps() if name == "lammps" else "run `pip install quorum-md`"
@@ -75,7 +74,14 @@ def has_wheel() -> bool:
 
 
 def own_program(lmp: str | Path | None = None) -> Path | None:
-    """The program `lmp`, else that on PATH; None for pip's LAMMPS, and without any."""
+    """Find the LAMMPS executable, unless pip's LAMMPS is to be used.
+
+    Args:
+        lmp: Name or path of the executable; by default pip's LAMMPS, or else `lmp` on PATH.
+
+    Returns:
+        The absolute path, or None if pip's LAMMPS is used or no LAMMPS is found.
+    """
     if lmp is None and has_wheel():
         return None
     found = shutil.which(lmp or "lmp", path=search_path())
@@ -85,7 +91,7 @@ def own_program(lmp: str | Path | None = None) -> Path | None:
 
 
 def _folder_name(lmp: str | Path | None) -> str:
-    """lammps-HASH-HASH: the first is of all that is compiled, the second of the package's paths."""
+    """Return lammps-HASH-HASH, from the sources and versions, and from the package's path."""
     versions = [f"{name} {installed_version(name)}" for name in NEEDED]
     if program := own_program(lmp):  # to ask for its release would take a start of MPI
         status = program.stat()
@@ -97,7 +103,7 @@ def _folder_name(lmp: str | Path | None) -> str:
 
 
 def build_folder(lmp: str | Path | None = None) -> Path:
-    """Folder of the plugin for the installed versions, built or not; `lmp` as in `build`."""
+    """Return the plugin's folder for the installed versions, built or not; `lmp` as in `build`."""
     name = _folder_name(lmp)
     return (native.SHARED if _is_whole(native.SHARED / name) else native.cache_folder()) / name
 
@@ -107,7 +113,10 @@ def _is_whole(folder: Path) -> bool:
 
 
 def usable_folder(lmp: str | Path | None = None) -> Path | None:
-    """Folder of the plugin that was built here, else of one in LAMMPS_PLUGIN_PATH, else None."""
+    """Return the folder of the built plugin, or else of one in LAMMPS_PLUGIN_PATH, or None.
+
+    `lmp` is as in `build`. If it is given, LAMMPS_PLUGIN_PATH is not searched.
+    """
     searched = os.environ.get(_PATH, "") if lmp is None else ""  # it may be of any LAMMPS
     given = [Path(name) for name in searched.split(os.pathsep) if name]
     own = next((folder.absolute() for folder in given if (folder / PLUGIN).is_file()), None)
@@ -126,10 +135,10 @@ def is_built() -> bool:
 
 
 def announce() -> None:
-    """Put the plugin into LAMMPS_PLUGIN_PATH.
+    """Add the folder of the plugin to LAMMPS_PLUGIN_PATH.
 
-    Only pip's LAMMPS asks for it, and only once: at its import, which may precede the build.
-    The folders become absolute, because jobs run in folders of their own.
+    Only pip's LAMMPS asks for the folder by itself, and only at its import, which may precede the
+    build. All folders are made absolute, because jobs run in folders of their own.
     """
     given = [os.path.abspath(x) for x in os.environ.get(_PATH, "").split(os.pathsep) if x]
     if has_wheel():
@@ -177,7 +186,7 @@ def is_only_rank() -> bool:
 
 
 def renew() -> None:
-    """Build an outdated plugin again, if this is the only rank and it finds a compiler.
+    """Rebuild an outdated plugin, if this is the only MPI rank and a compiler is available.
 
     Of several processes that do so at once, one compiles while the others wait.
     """
@@ -213,7 +222,7 @@ def _load_libraries() -> None:
 
 
 def plugin_folder() -> str:
-    """Entry point ``lammps.plugins``: the folder LAMMPS searches, empty if nothing is built.
+    """Return the plugin's folder, or "" if it is not built (entry point ``lammps.plugins``).
 
     Never raises: an error here would break LAMMPS for everybody who has this package installed.
     """
@@ -227,7 +236,7 @@ def plugin_folder() -> str:
                 return str(folder)
             if IN_COMMAND not in os.environ and (reason := describe_outdated()):
                 raise QuorumError(f"{reason}; run `quorum lammps build`")
-        except QuorumError as error:  # that above, or an unsafe cache folder
+        except QuorumError as error:  # an outdated plugin, or an unsafe cache folder
             if IN_COMMAND not in os.environ and native.is_first_rank():
                 print(f"quorum-md: pair_style quorum is left out: {error}", file=sys.stderr)  # noqa: T201
     return ""
@@ -253,7 +262,7 @@ class Toolchain:
 
 
 def find_mpi_header() -> Path | None:
-    """Folder of MPICH's mpi.h, whose binary interface the LAMMPS wheel has; None if missing."""
+    """Find the folder of MPICH's mpi.h, whose ABI the LAMMPS wheel uses; None if missing."""
     files = importlib.metadata.files("mpich") if installed_version("mpich") else ()
     headers = [Path(str(file.locate())).resolve() for file in files or () if file.name == "mpi.h"]
     for header in (*headers, Path(sys.prefix, "include", "mpi.h")):
@@ -263,7 +272,7 @@ def find_mpi_header() -> Path | None:
 
 
 def update_and_sizes(folder: Path) -> tuple[str, str]:
-    """The update ("Update 4") and the integer sizes ("SMALLBIG") of a LAMMPS package."""
+    """Read the update ("Update 4") and integer sizes ("SMALLBIG") of the wheel in `folder`."""
     # the plugin reads the update from the same text, that of `lmp -help`
     library = (folder / "liblammps.so").read_bytes()
     release = re.search(rb"Massively Parallel Simulator - ([^\n]*)", library)
@@ -273,9 +282,9 @@ def update_and_sizes(folder: Path) -> tuple[str, str]:
 
 
 def toolchain(lmp: str | Path | None = None, source: str | Path | None = None) -> Toolchain:
-    """Find the tools for a build; raises `QuorumError`, with the cure, if one is missing.
+    """Find the compiler and headers for a build; raise `QuorumError` if any is missing.
 
-    For the arguments see `build`, which also fetches the headers that a LAMMPS lacks.
+    `lmp` and `source` are as in `build`, which also fetches the headers that a LAMMPS lacks.
     """
     path = own_program(lmp)
     if path is None and not has_wheel():
@@ -319,7 +328,7 @@ def toolchain(lmp: str | Path | None = None, source: str | Path | None = None) -
 
 
 def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
-    """Compiler calls, to be run in the folder of the sources, that put the libraries in folder."""
+    """Return the compiler calls that build the libraries in `folder`; run them in the sources."""
 
     def unit(name: str, *options: str) -> list[str]:
         common = [*tools.compiler, "-std=c++17", "-fPIC", "-I.", *options]
@@ -375,16 +384,18 @@ def build(
 ) -> Path:
     """Build the plugin and the libraries for Python, as far as they are missing.
 
-    Takes a minute or two. Returns the folder of the plugin.
+    This takes a minute or two. Returns the folder of the plugin.
 
     Args:
-        lmp: the program of LAMMPS; by default pip's, or else `lmp` on PATH.
-        source: its source tree. By default the headers are those that came with the program, or
-            else those of pip's wheel of its release, which is downloaded.
-        shared: copy all into the installation, for all its users.
+        force: Compile the plugin even if it is already built.
+        say: Receives progress messages.
+        lmp: The LAMMPS executable; by default pip's, or else `lmp` on PATH.
+        source: Its source tree. By default the headers that came with the executable are used, or
+            else those of pip's wheel of the same release, which is downloaded.
+        shared: Copy everything into the installation, for all its users.
 
     Raises:
-        QuorumError: something is missing, the compiler fails, or the plugin fails its trial.
+        QuorumError: A tool is missing, the compiler fails, or the plugin fails its test run.
     """
     if shared:
         native.share([])  # fails before the work
@@ -403,8 +414,11 @@ def build(
 def build_for_python(objects: Path | None = None) -> list[Path]:
     """Build the libraries that Python loads, for jobs on machines without a compiler.
 
-    They are linked from the plugin's object files, if a folder has these. Returns those that are
-    not part of the package.
+    Args:
+        objects: Folder of the plugin. Object files found there are linked, not compiled again.
+
+    Returns:
+        The paths of the libraries, except those shipped inside the package.
     """
     files = []
     openers = {ORDER_PART: native.open_order_library, "density.o": native.open_kernel_library}
@@ -424,7 +438,8 @@ def _compile(
 ) -> None:
     """Compile the plugin into a folder, and try it in a LAMMPS that is not pip's."""
     tools, path = toolchain(lmp, source), own_program(lmp)
-    program, headers = path and lammps_program.ask(path), tools.lammps_includes[0]
+    program = path and lammps_program.ask(path)
+    headers = tools.lammps_includes[0]
     release = f"{tools.lammps_date} {tools.lammps_update}".strip()
     torch = installed_version("torch")
     which = path or "of pip"

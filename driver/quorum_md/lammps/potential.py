@@ -42,7 +42,7 @@ ATOM_STYLES = ("atomic", "charge")
 VARIABLE_CHARGES = "is for variable charges, which quorum {} does not cover; take fixed charges"
 SKIN = "neighbor 1.0 bin"
 _KSPACE = "kspace_style pppm 1e-5"  # of a model with charges
-_MOST_FOR_EWALD = 500  # atoms, up to which the plain sum is quicker at the same accuracy
+_MAX_ATOMS_FOR_EWALD = 500  # atoms, up to which the plain sum is quicker at the same accuracy
 # Expensive pair styles whose work belongs to single atoms, so that ghost atoms cost almost nothing
 _DIVISIBLE = re.compile(r"snap|pace(/extrapolation)?|pod|mliap|hdnnp|quip")
 _OF_PYTHON = "unified", "mliappy"  # kinds of mliap whose model runs in Python
@@ -54,7 +54,7 @@ _RESERVED = (
     *("read_data", "read_restart", "read_dump", "reset_timestep", "clear", "units", "boundary"),
     *("atom_style", "fix", "lattice", "region", "change_box", "quit", "unfix"),
 )
-# commands that lead to others, which only LAMMPS can tell
+# commands that expand to other commands, which only LAMMPS can resolve
 _INDIRECT = ("if", "jump", "include", "python", "labelmap", "kim", "kim_interactions")
 
 
@@ -156,7 +156,10 @@ class ForceField:
 
     @cached_property
     def written_out(self) -> ForceField:
-        """The same potential with the commands that LAMMPS runs for it; raises `QuorumError`."""
+        """A copy whose `lines` are what LAMMPS really runs, with variables and branches resolved.
+
+        This may start LAMMPS, and so raise `QuorumError`.
+        """
         if not (self.table.script and self.is_indirect):
             return self
         n_types = len(self.table.elements)
@@ -169,11 +172,11 @@ class ForceField:
 
     @cached_property
     def findings(self) -> dict[str, Any]:
-        """Results of trials of the potential, which are valid until it is read again."""
+        """A cache for the results of tests of the potential, valid until it is read again."""
         return {}
 
     def has(self, command: str) -> bool:
-        """True if one of the commands has this name."""
+        """Return whether the potential uses a LAMMPS command, such as "timestep"."""
         return any(line.words[0] == command for line in self.lines)
 
     @property
@@ -195,7 +198,7 @@ class ForceField:
         return any(map(_DIVISIBLE.fullmatch, words)) and not (is_python or self.has_model)
 
     def count_most_ranks(self, n_atoms: int) -> int:
-        """Return the most ranks that ranks_per_job = "auto" gives to a box."""
+        """Return the most MPI ranks that ranks_per_job = "auto" gives a box of `n_atoms`."""
         n_ranks = min(n_atoms // _LEAST_ATOMS_PER_RANK, _MOST_RANKS_PER_JOB)
         return max(n_ranks, 1) if self.is_divisible else 1
 
@@ -218,7 +221,10 @@ class ForceField:
         return any(key == "driven_by" and x != "mean" for key, x in pairwise(styles[-1]))
 
     def refuse_driver(self, purpose: str) -> None:
-        """Raise `QuorumError` unless the mean drives, which the work of this name needs."""
+        """Raise `QuorumError` unless the committee's mean drives the dynamics.
+
+        `purpose` names the calculation that requires this, for the message.
+        """
         if self.needs_centring:
             fact = f"{self.name}: has driven_by, but {purpose} needs runs that the mean has driven"
             raise QuorumError(f"{fact}; run the model without it, in another [output] folder")
@@ -249,19 +255,19 @@ class ForceField:
         return scripts.describe_files(self.root.joinpath, (x for x in words if x != self.name))
 
     def followed_by(self, *commands: str) -> ForceField:
-        """The same potential with further commands, which name no file."""
+        """Return a copy with further commands appended, which must not name any file."""
         lines = [Line(self.name, 0, command) for command in commands]
         source = self.source and (*self.source, *lines)
         text = "".join(f"{command}\n" for command in commands)
         return replace(self, lines=(*self.lines, *lines), text=self.text + text, source=source)
 
     def with_timestep(self, timestep_fs: float, digits: int = 6) -> ForceField:
-        """The same potential with a time step, which is rounded in the unit of LAMMPS."""
+        """Return a copy with a time step, rounded to `digits` significant digits in LAMMPS."""
         step = timestep_fs / LAMMPS_UNITS[self.table.units].time_fs
         return self.followed_by(f"timestep {step:.{digits}g}")
 
     def write_data(self, path: Path, atoms: Atoms, is_skew: bool = False) -> None:
-        """Write atoms as a data file for this potential; `is_skew` lets any box shear."""
+        """Write atoms as a LAMMPS data file; `is_skew` makes any box triclinic."""
         table, text = self.table, io.StringIO()
         options = {"units": table.units, "atom_style": table.atom_style, "force_skew": is_skew}
         # in parallel mode ASE would write on rank 0 of the world only
@@ -271,14 +277,14 @@ class ForceField:
         write_atomically(path, text.getvalue())
 
     def for_box(self, commands: str, n_atoms: int) -> str:
-        """Some of these commands, with the quicker sum over a model's charges in a box."""
-        is_small = not self.table.script and n_atoms <= _MOST_FOR_EWALD
+        """Return `commands` with a model's PPPM replaced by Ewald, if quicker for `n_atoms`."""
+        is_small = not self.table.script and n_atoms <= _MAX_ATOMS_FOR_EWALD
         return commands.replace(_KSPACE, _KSPACE.replace("pppm", "ewald")) if is_small else commands
 
     def fingerprint(self, without: Sequence[str] = ()) -> str:
-        """A digest of the commands, but for those named in `without`, and of their files.
+        """Hash the commands, except those named in `without`, and the files that they read.
 
-        Comments, blanks and commands that only report are not in it. Folders store it.
+        Comments, white space and output commands are ignored. Output folders store the hash.
         """
         law = scripts.law_of(x for x in self.source or self.lines if x.words[0] not in without)
         facts = law, sorted(self.files.values()), self.table.units, self.table.elements
@@ -288,7 +294,16 @@ class ForceField:
 def with_elements(
     file: InputFile[Any], table: PotentialTable, of_phases: Sequence[str]
 ) -> PotentialTable:
-    """A table with its elements, by default its script's or the phases'; raises `QuorumError`."""
+    """Return a copy of the [potential] table with its elements filled in and checked.
+
+    Args:
+        file: The run file, for paths and error messages.
+        table: If it lists no elements, those named in its script are used, or else `of_phases`.
+        of_phases: Chemical symbols of the simulated phases, which the potential must cover.
+
+    Raises:
+        QuorumError: The elements are ambiguous, or do not match the phases or the masses.
+    """
     elements = table.elements or tuple(of_phases)
     if table.script and not table.elements:
         elements = _choose_elements(file, table, of_phases)
@@ -337,7 +352,7 @@ def _read_elements(file: InputFile[Any], table: PotentialTable) -> tuple[str, ..
 
 
 def line_error(file: InputFile[Any], line: Line, text: str) -> QuorumError:
-    """An error about a line of the script in [potential]."""
+    """Return an error with the message `text` about a line of the script in [potential]."""
     place = f"{line.file}, line {line.number}" if line.number else line.file
     return file.error("potential", f"script: {place}: {text}")
 
@@ -345,12 +360,13 @@ def line_error(file: InputFile[Any], line: Line, text: str) -> QuorumError:
 def read_force_field(
     file: InputFile[Any], table: PotentialTable, command: str, timestep_fs: float | None = None
 ) -> ForceField:
-    """Read and check the potential of a run file of `quorum COMMAND`; raises `QuorumError`.
+    """Read and check the potential of a run file; raise `QuorumError` if it is unusable.
 
     Args:
-        table: its [potential], with the elements.
-        timestep_fs: the time step, unless the script has one; 0 if the script must have one, and
-            None if the command sets it.
+        table: The [potential] table, with its elements filled in.
+        command: The subcommand of `quorum` that reads the file, for messages.
+        timestep_fs: The time step, unless the script has one; 0 if the script must have one, and
+            None if the subcommand sets it.
     """
     scripts.check_folder(file)
     if table.script:
@@ -385,7 +401,13 @@ def force_field_of_model(
     timestep_fs: float,
     masses_Da: tuple[float, ...] = (),
 ) -> ForceField:
-    """A model with masses and a time step, for a LAMMPS that runs in the folder `root`."""
+    """Build the force field of a model file, with masses and a time step.
+
+    Args:
+        root: Folder in which LAMMPS runs.
+        elements: Chemical symbol of each atom type.
+        masses_Da: Mass of each atom type; by default the natural masses.
+    """
     masses_Da = masses_Da or tuple(float(f"{mass_Da(element):.6g}") for element in elements)
     style = "charge" if needs_kspace(model) else "atomic"
     table = PotentialTable(str(model.absolute()), "", (*elements,), masses_Da, atom_style=style)
@@ -399,7 +421,8 @@ def _read_force_field(file: InputFile[Any], table: PotentialTable, command: str)
     early, rest = scripts.before_box(text)
     # the script may repeat what the table says; LAMMPS takes these commands only before the box
     repeated = [["units", table.units], ["atom_style", table.atom_style], ["boundary", *"ppp"]]
-    rest, own = scripts.without_commands(rest, repeated), [*map(words_of, rest.splitlines())]
+    own = [*map(words_of, rest.splitlines())]
+    rest = scripts.without_commands(rest, repeated)
     lines = [x for x in lines if not (x.words in repeated and x.file == name and x.words in own)]
     for line in lines:
         word = line.words[0]
@@ -420,11 +443,15 @@ def _read_force_field(file: InputFile[Any], table: PotentialTable, command: str)
     def is_written_out(line: Line) -> bool:
         return line.words[0] == "include" and file.place(unquoted(line.words[-1])).is_file()
 
-    return _completed(table, file.root, [x for x in lines if not is_written_out(x)], rest)
+    return _assemble_force_field(
+        table, file.root, [x for x in lines if not is_written_out(x)], rest
+    )
 
 
 def of_model(root: Path, table: PotentialTable) -> ForceField:
-    path, word = root / table.model, f'"{table.model}"'  # several files, or a pattern
+    """Build the force field of the model in `table`, for a LAMMPS that runs in `root`."""
+    path = root / table.model
+    word = f'"{table.model}"'  # several files, or a pattern
     if path.is_file():
         refuse_foreign(path)
         word = scripts.path_word(path, root)
@@ -440,12 +467,14 @@ def of_model(root: Path, table: PotentialTable) -> ForceField:
     lines = [Line(table.model, number, text) for number, text in enumerate(commands, 1)]
     if table.device != "cpu":  # not in `source`, so that a run may continue on another device
         commands[0] += f" device {table.device}"
-    potential = _completed(table, root, lines, "\n".join([*commands, SKIN, ""]))
+    potential = _assemble_force_field(table, root, lines, "\n".join([*commands, SKIN, ""]))
     return replace(potential, lines=(replace(lines[0], text=commands[0]), *potential.lines[1:]))
 
 
-def _completed(table: PotentialTable, root: Path, lines: list[Line], text: str) -> ForceField:
-    """The potential of some commands, with the digests of their files and the table's masses."""
+def _assemble_force_field(
+    table: PotentialTable, root: Path, lines: list[Line], text: str
+) -> ForceField:
+    """Build a force field from commands, adding the hashes of their files and the masses."""
     used = tuple(line for line in lines if not scripts.OUTPUT.fullmatch(line.words[0]))
     files = scripts.named_files(root.joinpath, lines)
     potential = ForceField(table, root, used, text, files, (*lines,))
@@ -453,19 +482,22 @@ def _completed(table: PotentialTable, root: Path, lines: list[Line], text: str) 
 
 
 # --------------------------------------------------------------------------------------------------
-# The masses that the files of a run file's structures have, as masses of its [potential].
+# Isotope masses in the structure files of a run file become the masses of its [potential].
 
-_ROUNDED = 0.02  # relative difference up to which the mass in a script is that in a file
+_ROUNDED = 0.02  # relative tolerance between the masses in a script and a file
 _GIVE = "give masses_Da, with one mass for each of elements"
 
 
 def with_isotopes(
     file: InputFile[Any], table: PotentialTable, names: list[str], structures: Iterable[Atoms]
 ) -> PotentialTable:
-    """As `with_elements`, and with the masses of some structures unless the table has its own.
+    """Fill in the elements as `with_elements` does, and take isotope masses from `structures`.
 
-    D or T among the elements of the table stands for hydrogen of that mass. Raises `QuorumError`
-    if an element has several masses, as LAMMPS gets one type for it.
+    Masses in the table take precedence. D or T among its elements stands for hydrogen of that mass.
+    `names` are the chemical symbols of the simulated phases.
+
+    Raises:
+        QuorumError: An element has several masses, although LAMMPS gets one atom type for it.
     """
     found: dict[str, set[float]] = {}
     if "H" not in table.elements and len(heavy := {*table.elements} & {*ISOTOPES_DA}) == 1:
@@ -478,7 +510,8 @@ def with_isotopes(
     own = {x: y for x, y in found.items() if not all(has_natural_mass(m, mass_Da(x)) for m in y)}
     if table.masses_Da or not own:
         return table
-    masses_Da, of_script = [], _read_script_masses_Da(file, table)
+    masses_Da = []
+    of_script = _read_script_masses_Da(file, table)
     for kind, name in enumerate(table.elements, 1):
         low, *_, high = sorted([*own.get(name, [of_script.get(kind, mass_Da(name))])] * 2)
         if not has_natural_mass(low, high):
@@ -495,7 +528,7 @@ def with_isotopes(
 
 
 def _read_script_masses_Da(file: InputFile[Any], table: PotentialTable) -> dict[int, float]:
-    """The masses that the script of a table gives to its types."""
+    """Read the masses that the table's script sets, by atom type."""
     if not table.script:
         return {}
     lines = scripts.read_script(file.place, table.script, f"{file.path}: [potential]: script")

@@ -103,7 +103,7 @@ class Probe:
             warn(f"{name}: {warning}")
 
     def as_json(self) -> dict[str, Any]:
-        """Return what a folder keeps of the probe."""
+        """Return the fields of the probe that are stored in probe.json."""
         return {
             "energies_eV": self.energies_eV.tolist(),
             "forces_eV_A": self.forces_eV_A.tolist(),
@@ -115,6 +115,7 @@ class Probe:
 
     @classmethod
     def from_json(cls, content: Mapping[str, Any]) -> Probe:
+        """Rebuild a probe from the result of `as_json`."""
         members = Members((*map(tuple, content["parts"]),), (*content["distinct"],))
         return cls(
             np.array(content["energies_eV"]),
@@ -126,12 +127,12 @@ class Probe:
         )
 
     def describe_files(self, root: Path, given: str) -> list[str]:
-        """Return a sentence on the files of the potential, but for the one that the user gave."""
+        """Return a sentence, if any, on the files other than `given`; paths start at `root`."""
         names = (x for x in self.files if (root / x).resolve() != (root / given).resolve())
         return scripts.describe_files(root.joinpath, names)
 
     def name_changed_files(self, root: Path = Path()) -> str:
-        """Return the files that have other content by now, or else "the potential"."""
+        """Name the files whose content has changed since the probe, or else "the potential"."""
         now = hash_files(self.files, root)
         return ", ".join(x for x in now if now[x] != self.files[x]) or "the potential"
 
@@ -152,7 +153,7 @@ class Probe:
 
 
 def read_probes(folders: Iterable[Path]) -> list[Probe]:
-    """Return the probes that some folders keep, with one for each state of a replica exchange."""
+    """Read the probes stored in folders; a replica exchange has one for each state."""
     contents = (FORMAT.read(x / FILE, RESTORE) for x in folders if (x / FILE).exists())
     return [Probe.from_json(x) for content in contents for x in content.get("states", [content])]
 
@@ -164,7 +165,7 @@ def read_warnings(folders: Iterable[Path]) -> list[str]:
 
 
 def judge_faults(faults: Iterable[str]) -> list[Reason]:
-    """Return a reason against all results of a folder for each fault of its potential."""
+    """Turn each of `Probe.faults` into a reason to distrust all results of a folder."""
     return [Reason(Kind.OTHER_POTENTIAL, f"the potential has a fault: {x}") for x in faults]
 
 
@@ -185,7 +186,11 @@ def _list_file_words(replica: Replica) -> list[str]:
 
 
 def rattle(positions_A: Array, volume_A3: float) -> Array:
-    """Return `N_RATTLES` displaced copies of positions (N, 3). Stored probes rely on these."""
+    """Return randomly displaced copies (N_RATTLES, N, 3) of positions (N, 3).
+
+    The amplitude follows from the volume of the box. The displacements are always the same, because
+    stored probes rely on them.
+    """
     size_A = min(_RATTLE * (volume_A3 / len(positions_A)) ** (1 / 3), _MOST_RATTLE_A)
     # unlike its distributions, the raw bits of a generator are the same in all versions of NumPy
     bits = np.random.PCG64(0).random_raw((N_RATTLES, *positions_A.shape))
@@ -193,20 +198,25 @@ def rattle(positions_A: Array, volume_A3: float) -> Array:
 
 
 def thin_forces(forces_eV_A: Sequence[Array]) -> Array:
-    """Return several sets of forces (N, 3) for the atoms that a probe stores."""
+    """Reduce P sets of forces (N, 3) to the n atoms that a probe stores, shape (P, n, 3)."""
     return np.array(forces_eV_A)[:, :: max(1, len(forces_eV_A[0]) // _N_KEPT)]
 
 
 def take_probe(
     replica: Replica, elements: Sequence[str], kept: Members | int | None = None
 ) -> Probe:
-    """Probe an instance that has loaded a potential, and has no fix that adds forces.
+    """Evaluate the potential of a replica on rattled frames, and identify its members.
 
-    Its `pair_commands` must be those of the echo, and it is of no use afterwards. Raises
-    `QuorumError` for elements in a wrong order, unless the run continues.
+    The replica must have no fix that adds forces, and its `pair_commands` must come from
+    `read_echo`. It cannot be used afterwards.
 
     Args:
-        kept: the members of a run that continues, or their number if it has stored no probe.
+        elements: Chemical symbol of each atom type.
+        kept: For a resumed run, its members, or their number if it stored no probe; otherwise None.
+
+    Raises:
+        QuorumError: A check fails. In a resumed run, a wrong order of elements or a wrong stress is
+            only recorded in `Probe.faults`.
     """
     commands = replica.pair_commands
     is_begun = kept is not None
@@ -249,7 +259,12 @@ def take_probe(
 
 
 def describe_net_charge(charges_e: Mapping[str, float], counts: Mapping[str, int]) -> str:
-    """Return a sentence if ions, by their names, are not neutral; "" also for a plasma."""
+    """Return a message if a box has a net charge, or ""; a plasma of like charges is allowed.
+
+    Args:
+        charges_e: Charge of each kind of ion, by name.
+        counts: Number of ions of each kind.
+    """
     sums_e = np.array([n * charges_e[name] for name, n in counts.items()])
     is_plasma = (sums_e > 0).all() or (sums_e < 0).all()
     if is_plasma or abs(sums_e.sum()) <= _MOST_NET_CHARGE * abs(sums_e).sum():
@@ -262,9 +277,10 @@ def describe_net_charge(charges_e: Mapping[str, float], counts: Mapping[str, int
 
 
 def refuse_unless_begun(problem: str, is_begun: bool) -> list[str]:
-    """Raise `QuorumError` for a problem of a potential, if there is one.
+    """Raise `QuorumError` for a non-empty `problem`, unless the run `is_begun`.
 
-    A run that has begun goes on with it as a fault, as its folder would refuse the corrected input.
+    A resumed run continues, because its folder would refuse the corrected input. The problem is
+    then returned as the only item of a list of faults.
     """
     if problem and not is_begun:
         raise QuorumError(problem)
@@ -303,7 +319,7 @@ def _describe_wrong_order(replica: Replica, elements: Sequence[str]) -> str:
 
 
 def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[str]) -> list[str]:
-    """Return a warning if the names of the types, or the masses from a file, are of others."""
+    """Return a warning if the type names, or masses from a file, belong to other elements."""
     masses_Da = replica.read_masses_Da()
     if len(masses_Da) != len(elements):
         return []

@@ -23,7 +23,7 @@ from ..errors import progress
 from .plugin import announce, has_wheel
 
 # --------------------------------------------------------------------------------------------------
-# Short runs of LAMMPS in processes that stay: starting one takes as long as such a run.
+# Short runs of LAMMPS reuse server processes, as starting one takes as long as such a run.
 
 QUORUM = (sys.executable, "-m", "quorum_md.cli")
 _SERVER = Path(__file__).with_name("script_server.py")
@@ -31,14 +31,14 @@ _idle: list[tuple[ProcessGroup, dict[str, str]]] = []  # with the environment of
 
 
 def can_serve() -> bool:
-    """True if the program `lmp` is that of pip, and so the same LAMMPS as the Python module."""
+    """Return whether the `lmp` on PATH is pip's, and so the same LAMMPS as the Python module."""
     program = shutil.which("lmp", path=environment()["PATH"])
     has_module = has_wheel() and importlib.util.find_spec("mpi4py") is not None
     return has_module and program == f"{sys.prefix}/bin/lmp"
 
 
 class ServedRun:
-    """A script that runs in a folder and prints into `output`. It is waited for as a process is."""
+    """A LAMMPS script that runs in a reusable server process, and is awaited like a process."""
 
     def __init__(self, folder: Path, script: Path, log: Path, output: Path) -> None:
         announce()
@@ -53,7 +53,10 @@ class ServedRun:
             self._server.stdin.write(f"{request}\n".encode())
 
     def wait(self, timeout: float | None = None) -> int:
-        """The exit code that `lmp` would have; raises `subprocess.TimeoutExpired`."""
+        """Wait for the run, and return the exit code that `lmp` would have.
+
+        Raises `subprocess.TimeoutExpired` after `timeout` seconds.
+        """
         if self._code is not None:
             return self._code
         assert self._server.stdout is not None
@@ -74,7 +77,7 @@ class ServedRun:
 
 
 def _server_for(wanted: dict[str, str]) -> ProcessGroup:
-    """An idle server with this environment, or a new one."""
+    """Return an idle server with these environment variables, or start a new one."""
     with suppress(IndexError):
         while True:
             server, its_environment = _idle.pop()
@@ -100,7 +103,7 @@ def _close_all() -> None:
 # --------------------------------------------------------------------------------------------------
 # LAMMPS, or another program of this environment, run in a folder and watched.
 
-WATCH_S = 3.0  # time between two looks at the output of a program
+WATCH_S = 3.0  # time between two checks of the output of a program
 # failures that say nothing about the dynamics: of the disk, and by a signal from outside
 _OF_DISK = re.compile("No space left|quota exceeded|Cannot open|[Ee]rror while writing|I/O error")
 _FROM_OUTSIDE = {
@@ -115,7 +118,14 @@ def start(
     ranks: int = 1,
     variables: dict[str, str] | None = None,
 ) -> subprocess.Popen[bytes]:
-    """Start a program of this environment in a folder; it prints into the file `output` there."""
+    """Start a program of this environment in a folder, and return its process.
+
+    Args:
+        words: The command line.
+        output: Name of the file in `folder` that receives standard output and errors.
+        ranks: Number of MPI ranks.
+        variables: Further environment variables.
+    """
     announce()
     with writing(folder / output, CONTINUE), open(folder / output, "wb") as file:
         return start_ranks(words, ranks, variables, cwd=folder, stdout=file, stderr=file)
@@ -128,9 +138,10 @@ def run_quorum(
     what: str,
     variables: dict[str, str] | None = None,
 ) -> int:
-    """Run a command of `quorum` in a folder, with a progress bar, and return its exit code.
+    """Run `quorum ARGUMENTS` in a folder, and return its exit code.
 
-    It prints into output.txt there.
+    The output goes to output.txt there. `what` is the title of the progress bar; `ranks` and
+    `variables` are as in `start`.
     """
     process = start([*QUORUM, *arguments], folder, "output.txt", ranks, variables)
     began = time.monotonic()
@@ -147,7 +158,12 @@ def watch(
 ) -> int:
     """Wait for a program with a progress bar, and return its exit code.
 
-    If the wait is interrupted, the program is ended. `n_done` is called even without a bar.
+    If the wait is interrupted, the program is terminated.
+
+    Args:
+        total: Length of the bar in `unit`, or None if it is unknown.
+        what: Title of the bar.
+        n_done: Returns the progress so far. It is called even if the bar `is_hidden`.
     """
     try:
         with progress(total, what, unit, hidden=is_hidden) as bar:
@@ -160,13 +176,13 @@ def watch(
 
 
 def steps_in(path: Path, row_steps: int = 10) -> int:
-    """Steps that a growing table of an engine covers, with a row for every `row_steps`."""
+    """Count the steps so far in an engine's output table, which has a row every `row_steps`."""
     text = path.read_bytes() if path.exists() else b""
     return row_steps * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
 
 
 def end(process: subprocess.Popen[bytes] | ServedRun, signum: int) -> None:
-    """End a program with all that it has started, and wait for it."""
+    """Send the signal `signum` to a program and all that it has started, and wait for it."""
     if isinstance(process, ProcessGroup):
         process.end(signum)
     else:
@@ -175,12 +191,12 @@ def end(process: subprocess.Popen[bytes] | ServedRun, signum: int) -> None:
 
 
 def is_from_outside(code: int, output: Path) -> bool:
-    """True if a program has failed for its disk, or was killed."""
+    """Return whether the exit `code` or the `output` file shows a kill or a disk failure."""
     return code in _FROM_OUTSIDE or bool(_OF_DISK.search(output.read_text(errors="replace")))
 
 
 def first_error(path: Path) -> str:
-    """The first error message in the output of LAMMPS or of a command of this package."""
+    """Return the first error message in an output file of LAMMPS or of `quorum`."""
     lines = path.read_text(errors="replace").splitlines()
     errors = (line.removeprefix("error: ") for line in lines if re.match("ERROR|error: ", line))
     return next(errors, f"see {path.name}")

@@ -1,4 +1,4 @@
-"""A LAMMPS that is not pip's: what it says of itself, and the headers that fit it."""
+"""Query a LAMMPS executable that is not pip's, and find the headers that match it."""
 
 from __future__ import annotations
 
@@ -55,13 +55,13 @@ class Program:
 
 
 def alone() -> dict[str, str]:
-    """Environment for a LAMMPS of one process, also inside the job of an MPI launcher."""
+    """Return the environment variables for a single-process LAMMPS, even inside an MPI job."""
     kept = {name: x for name, x in os.environ.items() if not name.startswith(_LAUNCHER)}
     return {"OMP_NUM_THREADS": "1", **kept}
 
 
 def ask(path: Path) -> Program:
-    """Read `lmp -help`; raises `QuorumError` unless this LAMMPS can load the plugin."""
+    """Parse `-help` of the LAMMPS at `path`; raise `QuorumError` if it cannot load the plugin."""
     cure = "give the program of LAMMPS with --lmp"
     try:
         done = subprocess.run(
@@ -95,7 +95,7 @@ def ask(path: Path) -> Program:
 
 
 def mpi_headers(program: Program) -> Path:
-    """Folder of the mpi.h of a program's MPI: where `mpicxx` has it, or beside the program."""
+    """Find the folder of the mpi.h that matches a program: beside it, or through `mpicxx`."""
     folders = [program.path.resolve().parents[1] / "include"]
     if wrapper := shutil.which("mpicxx"):
         shown = subprocess.run([wrapper, "-show"], capture_output=True, text=True).stdout
@@ -112,7 +112,7 @@ def mpi_headers(program: Program) -> Path:
 
 
 def given_headers(program: Program, source: Path) -> Path:
-    """Folder of the headers in a source tree; raises `QuorumError` if it is of another release."""
+    """Find the headers in a source tree; raise `QuorumError` unless they match the program."""
     folders = (source / "src", source, source / "include" / "lammps")
     folder = next(filter(_has_headers, folders), None)
     if folder is None:
@@ -126,7 +126,7 @@ def given_headers(program: Program, source: Path) -> Path:
 
 
 def own_headers(program: Program) -> Path | None:
-    """Headers that were installed with a program, or of the tree in which it was built."""
+    """Find the headers installed with a program, or those of its build tree; None if neither."""
     above = program.path.resolve().parents[1]
     if _has_headers(above / "include" / "lammps"):
         return above / "include" / "lammps"
@@ -139,7 +139,7 @@ def _has_headers(folder: Path) -> bool:
 
 
 def _release_of(headers: Path) -> str | None:
-    """The release in version.h, which installed headers lack."""
+    """Read the release from version.h; None for installed headers, which lack that file."""
     if not (headers / "version.h").is_file():
         return None
     text = (headers / "version.h").read_text(errors="replace")
@@ -147,7 +147,7 @@ def _release_of(headers: Path) -> str | None:
 
 
 def wheel_folder(program: Program) -> Path:
-    """Cache folder for the headers of `fetch_headers`; raises `QuorumError` if no wheel fits."""
+    """Return the cache folder of `fetch_headers`; raise `QuorumError` if no wheel fits."""
     if not re.fullmatch(r"(Update \d+)?", program.update):
         raise QuorumError(
             f"{program.path}: LAMMPS {program.release} has no headers; {program.source_advice}"
@@ -156,7 +156,7 @@ def wheel_folder(program: Program) -> Path:
 
 
 def fetch_headers(program: Program) -> str:
-    """Take the headers out of pip's wheel of the same release; returns the version of the wheel.
+    """Extract the headers from pip's wheel of the program's release; return its version.
 
     The wheel is that of the same update, or else the newest of the release. It is not installed.
     """

@@ -1,10 +1,10 @@
-"""One LAMMPS instance of one thermodynamic state.
+"""A LAMMPS instance at one thermodynamic state.
 
-Every checkpoint ends with `Replica.build`. So a continued run does exactly the same as an
-uninterrupted one, whatever hidden state the fixes have.
+Every checkpoint ends with `Replica.build`, so a resumed run is identical to an uninterrupted one,
+whatever hidden state the fixes have.
 
-A configuration from another state brings its forces along. LAMMPS sets up anew (`run 0`), which
-draws new noise for fix langevin, and two half steps with different noise would cool the system.
+A configuration from another state brings its forces along, because a new set-up (`run 0`) draws new
+noise for fix langevin, and two half steps with different noise would cool the system.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ _MEMBERS = "quorum_members"
 _FACTOR = "quorum_factor"
 
 
-def _compute_of(part: str) -> str:
+def _name_compute(part: str) -> str:
     """Return the ID of the compute with the energy of a part of a hybrid style."""
     return re.sub(r"\W", "_", f"quorum {part}")
 
@@ -102,12 +102,10 @@ class Replica:
     members: str = ""
     columns: tuple[str, ...] = ()  # further quantities, as in thermo_style
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
-    potential_commands: str = (
-        ""  # commands that come between that box and the script of the dynamics
-    )
+    potential_commands: str = ""  # run between that box and the script of the dynamics
     type_masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
     swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
-    n_planned_steps: int = 0  # of all its runs, by which these decide whether to learn chains
+    n_planned_steps: int = 0  # of all runs; the swap fixes use it to decide whether to learn
     swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
     pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
     member_parts: Members = Members()  # as a probe has found them
@@ -125,13 +123,14 @@ class Replica:
     failed: bool = field(default=False, init=False)
 
     def begin(self, structure: str, restart: Path) -> None:
-        """Run the script of the structure, and keep what it made as a restart file.
+        """Run the script that creates the structure, and save the result as a restart file.
 
         Raises `QuorumError` if LAMMPS refuses the script, or states cannot exchange such a system.
         """
         self.build_structure(structure, restart, str)
 
     def build_structure(self, structure: str, restart: Path, edit: Callable[[str], str]) -> None:
+        """Do as `begin` does, but pass the text of the script through `edit` first."""
         self.open()
         for command in self.before_structure:
             self.execute(command)
@@ -154,14 +153,14 @@ class Replica:
             self.run_text(text, name)
 
     def run_text(self, text: str, name: str = "") -> None:
-        """Run the text of a script from a file, which its loops need."""
+        """Run script text from a temporary file, as loops require; errors cite `name`."""
         self._provide_plugin(text)
         with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
             print(text, file=file, flush=True)
             self.get(lambda: self.lmp.file(file.name), name)
 
     def run_potential(self) -> None:
-        """Run `potential_commands`, whose variables may have the names of the program's."""
+        """Run `potential_commands`, then restore any reserved variables that they redefine."""
         if not self.potential_commands:
             return
         definitions = (x for x in self.pair_commands if x[0] == "variable" and x[3:])
@@ -185,10 +184,9 @@ class Replica:
             self.execute(f"mass {k} {mass!r}")
 
     def build(self, restart: Path, script: str, seed: int, forces: Array | None) -> None:
-        """Start the instance for dynamics from a restart file and the run's script, with ${seed}.
+        """Start LAMMPS from a restart file, and run the dynamics script with ${seed} set.
 
-        `forces` (n, 3) are those of the last step, in the order of the IDs. None keeps the
-        set-up's.
+        `forces` (n, 3) of the last step, sorted by ID, replace those of the set-up unless None.
         """
         self.read_restart(restart, seed)
         if self.before_scripts:
@@ -210,6 +208,7 @@ class Replica:
             self._write_forces(forces)
 
     def read_restart(self, restart: Path, seed: int) -> None:
+        """Open a new instance, read a restart file, and set ${seed} and any ${pressure}."""
         self.open()
         self._set("seed", seed)
         for command in self.before:
@@ -220,6 +219,7 @@ class Replica:
             self._set("pressure", self.pressure_GPa / unit)
 
     def sort_ids(self) -> None:
+        """Store the sorted IDs of the atoms of all ranks in `ids`."""
         ids = self.all(self.local("id").astype(np.float64).reshape(-1, 1))[:, 0]
         self.ids = np.sort(ids).astype(np.int64)
 
@@ -239,6 +239,7 @@ class Replica:
             ) from error
 
     def close(self) -> None:
+        """Close the LAMMPS instance, if it is open."""
         if self.lmp is not None:
             if self.failed:  # closing a half-built instance would crash LAMMPS
                 self.lmp.opened = 0
@@ -250,9 +251,9 @@ class Replica:
         self.execute(f"run {steps} pre no post no")
 
     def energy_eV(self, forbidden: bool = False) -> float:
-        """The current potential energy, as in `Sample`; raises `QuorumError` if it is not finite.
+        """Return the potential energy, as in `Sample`; raise `QuorumError` if it is not finite.
 
-        With `forbidden`, +inf is returned: it marks a configuration that this state does not allow.
+        With `forbidden`, +inf is allowed: it marks a configuration that this state excludes.
         """
         energy = self.get(lambda: self.lmp.extract_compute("thermo_pe", 0, 0))
         if not (np.isfinite(energy) or (forbidden and energy == np.inf)):
@@ -278,10 +279,7 @@ class Replica:
         )
 
     def count_swaps(self, only_present: bool = False) -> dict[int, float]:
-        """Accepted swaps so far of each atom type that may swap.
-
-        With `only_present`, a type counts only if the group of the fix has atoms of it.
-        """
+        """Count accepted swaps by atom type; `only_present` omits types not in a fix's group."""
         counts: dict[int, float] = {}
         for name in filter(partial(self.lmp.has_id, "fix"), self.swap_fixes):
             entry = partial(self.lmp.extract_fix, name, 0)
@@ -315,6 +313,7 @@ class Replica:
         )
 
     def member_energies_eV(self) -> Array:
+        """Return the potential energy (K,) of each member; empty without a committee."""
         lmp, values = self.lmp, []
         if (n := len(self.members.split())) > 1:
             values = self.get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
@@ -340,19 +339,20 @@ class Replica:
         return np.asarray(factor * energies_eV + (self.energy_eV() - factor * driving_eV))
 
     def add_part_computes(self, names: Iterable[str]) -> None:
+        """Define a `compute pair` for each named sub-style of a hybrid pair style."""
         for name in names:
-            self.execute(f"compute {_compute_of(name)} all pair {name}")
+            self.execute(f"compute {_name_compute(name)} all pair {name}")
 
     def read_part_energy(self, name: str) -> float:
-        """Return the energy of a part of a hybrid style in LAMMPS's unit, without its factor."""
-        return float(self.get(lambda: self.lmp.extract_compute(_compute_of(name), 0, 0)))
+        """Return the energy of a hybrid sub-style, in LAMMPS's unit and without its factor."""
+        return float(self.get(lambda: self.lmp.extract_compute(_name_compute(name), 0, 0)))
 
     @property
     def step(self) -> int:
         return int(self.lmp.extract_global("ntimestep"))
 
     def box(self) -> Array:
-        """The current box, shape (9,), as in `Configuration`."""
+        """Return the current box (9,): lower corner, upper corner, xy, xz, yz, in Å."""
         low, high, xy, yz, xz, _, _ = self.lmp.extract_box()
         return np.array([*low, *high, xy, xz, yz])
 
@@ -381,14 +381,14 @@ class Replica:
     def place(
         self, configuration: Configuration, velocity_factor: float, forces: bool = True
     ) -> None:
-        """Take over a configuration, with scaled velocities and, if `forces`, its forces."""
+        """Do as `put` does, then run a set-up; with `forces`, keep the configuration's forces."""
         self.put(configuration, velocity_factor)
         self.execute("run 0 post no")
         if forces:
             self._write_forces(configuration.rows[:, F], 0.5 * (1.0 + velocity_factor))
 
     def put(self, configuration: Configuration, velocity_factor: float) -> None:
-        """Take over the atoms and box of a configuration, without a set-up."""
+        """Load a configuration, with velocities times `velocity_factor`, without a set-up."""
         # change_box first wraps atoms into the current box, so that box must already be right
         if not np.array_equal(self.box(), configuration.box):
             self._set_box(configuration.box)
@@ -470,19 +470,19 @@ class Replica:
         self.execute("run 0 post no")
 
     def local(self, name: str) -> npt.NDArray[Any]:
-        """A per-atom array of this rank's atoms, as a view of LAMMPS's memory."""
+        """Return a view of LAMMPS's per-atom array `name`, such as "x", for this rank's atoms."""
         array = self.lmp.numpy.extract_atom(name)
         n = int(self.lmp.extract_setting("nlocal"))
         return np.empty((0, 3)) if array is None else array[:n]
 
     def gather(self, local_values: npt.NDArray[Any]) -> Array:
-        """Return (n,) a number of each atom on all ranks, in the order of the IDs."""
+        """Gather one value per local atom into an array (n,), sorted by ID, on every rank."""
         ids = self.local("id").ravel()
         rows = self.all(np.column_stack([ids, local_values.ravel()[: len(ids)]]).astype(float))
         return rows[np.argsort(rows[:, 0]), 1]
 
     def all(self, local_rows: Array) -> Array:
-        """Gather the rows of all ranks of the replica."""
+        """Concatenate the rows (n_local, M) of all ranks, and return them on every rank."""
         if self.comm.size == 1:
             return local_rows
         local_rows = np.ascontiguousarray(local_rows)
@@ -492,6 +492,7 @@ class Replica:
         return rows
 
     def open(self) -> None:
+        """Start an empty LAMMPS instance with `variables` and `log`, closing any earlier one."""
         from lammps import lammps
 
         announce()
@@ -535,10 +536,12 @@ class Replica:
         self.execute(f'variable {name} index "{variable_text(value)}"')
 
     def execute(self, command: str) -> None:
+        """Run one LAMMPS command; errors are raised as in `get`."""
         self._provide_plugin(command)
         self.get(lambda: self.lmp.command(command))
 
     def get(self, call: Callable[[], Any], where: str = "") -> Any:
+        """Return `call()`; turn a LAMMPS error into a `QuorumError` that cites `where`."""
         try:
             return call()
         except Exception as error:  # LAMMPS raises the plain class
@@ -559,6 +562,7 @@ class Replica:
             ) from error
 
     def check(self, script: str) -> None:
+        """Refuse an unsupported system, citing `script`; set `units` and `optional`."""
         lmp = self.lmp
         units = lmp.extract_global("units")
         if units not in LAMMPS_UNITS:
@@ -596,6 +600,7 @@ class Replica:
         return not is_double or self.lmp.extract_setting("kokkos_ngpus") != 0
 
     def find_members(self) -> None:
+        """Define the computes and variables from which `member_energies_eV` reads."""
         self._vector = self.members.removeprefix("c_")
         for number, name in enumerate(self.members.split()):
             self.execute(f"variable {_MEMBERS}_{number} equal {name}")
@@ -621,7 +626,7 @@ class Replica:
             self.failed = False  # no committee
 
     def keep_lists_whole(self) -> None:
-        """Avoid that LAMMPS fails to order several equal neighbour lists beside a trimmed one."""
+        """Turn off list trimming: LAMMPS cannot order equal lists beside a trimmed one."""
         if self.member_parts.parts or len(self.evaluate_factors()) > 1:
             self.execute("pair_modify neigh/trim no")
 
@@ -635,7 +640,7 @@ class Replica:
         return {part: x for part, x in factors.items() if math.isfinite(x) and x not in (0, 1)}
 
     def evaluate_factor(self, formula: str, name: str = _FACTOR) -> float:
-        """Set a variable to a formula; return its value, or NaN if that needs a run."""
+        """Set the variable `name` to a formula; return its value, or NaN if that needs a run."""
         try:
             self.execute(f"variable {name} equal {formula}")
             return float(self.get(lambda: self.lmp.extract_variable(name)))

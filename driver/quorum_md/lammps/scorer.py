@@ -29,6 +29,7 @@ class Scorer:
 
     @cached_property
     def potential(self) -> Potential | ServedModel:
+        """The model, which is loaded at its first use."""
         with chdir(self.root), own_blas():
             return load_shared(self.model, self.device)
 

@@ -51,14 +51,20 @@ class Line:
 
     @property
     def words(self) -> list[str]:
+        """The words of the command, with their quotes."""
         return words_of(self.text, keep_quotes=True)
 
 
 def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()) -> list[Line]:
-    """Commands of a script, with those of files that it includes; raises `QuorumError`.
+    """Read the commands of a script and of the files that it includes; raises `QuorumError`.
 
     Comments are removed and continued lines joined. The quoted branches of `if` count as commands.
-    `where` names the script's key for errors, and `above` lists the scripts that include this one.
+
+    Args:
+        place: Resolves a file name to its path.
+        name: File name of the script.
+        where: The run file and key that name the script, for error messages.
+        above: The scripts that include this one, to stop endless recursion.
     """
     commands: list[Line] = []
     for start, command in commands_of(_read_with_paths(place, name, where)):
@@ -77,15 +83,16 @@ def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()
 
 
 def read_text(place: Place, name: str, where: str) -> str:
-    """The unparsed text of a script; raises `QuorumError` if it cannot be read."""
+    """Read the raw text of a script, or raise `QuorumError`; arguments as in `read_script`."""
     with reading(f"{where}: {name}", "give the path of a LAMMPS script"):
         return place(name).read_text(encoding="utf-8", errors="replace")
 
 
 def _read_with_paths(place: Place, name: str, where: str) -> str:
-    """The text of a script, in which the files beside it have paths from the folder of the run.
+    """Read a script, and rewrite the names of files beside it as paths from the run folder.
 
-    A file in the folder of the run comes first, and one of LAMMPS last.
+    A file is sought first in the run folder, then beside the script, then among LAMMPS's
+    potentials.
     """
     text = read_text(place, name, where)
     commands = [words_of(command) for _, command in commands_of(text)]
@@ -111,7 +118,11 @@ def read_for_lammps(
     above: tuple[str, ...] = (),
     edit: Callable[[str], str] = str,
 ) -> str:
-    """As `_read_with_paths`, after an `edit`; included scripts that change are written out."""
+    """Read a script, with its file names rewritten so that it works from the run folder.
+
+    `edit` transforms the text of each script. Included scripts whose text changes are inserted in
+    place. The other arguments are as in `read_script`.
+    """
     lines = edit(_read_with_paths(place, name, where)).splitlines(keepends=True)
     for k, line in enumerate(lines):
         match words_of(line):
@@ -123,7 +134,10 @@ def read_for_lammps(
 
 
 def names_plugin(text: str, above: tuple[str, ...] = ()) -> bool:
-    """Return whether commands, or the scripts that they include, name a style of our plugin."""
+    """Return whether script text, or a script that it includes, uses a style of our plugin.
+
+    `above` lists the scripts already being searched, to stop endless recursion.
+    """
     if _PLUGIN_STYLE.search(text):
         return True
     lines = map(words_of, text.splitlines()) if "include" in text else ()
@@ -162,12 +176,12 @@ def substitute(text: str, values: Mapping[str, str]) -> str:
 
 
 def variable_text(value: object) -> str:
-    """A number or text as the value of a LAMMPS variable, without loss of digits."""
+    """Format a number or text as the value of a LAMMPS variable, without loss of digits."""
     return format(value, ".17g") if isinstance(value, float) else str(value)
 
 
 def path_word(path: str | os.PathLike[str], start: str | os.PathLike[str] = os.curdir) -> str:
-    """A path as a word of a command, in quotes, for a LAMMPS that runs in the folder `start`.
+    """Quote a path for use in a command of a LAMMPS that runs in the folder `start`.
 
     The path is relative to that folder, so the folder's own name does not matter. Raises
     `QuorumError` for characters that LAMMPS drops (beyond ASCII) or expands in names of restart
@@ -181,7 +195,7 @@ def path_word(path: str | os.PathLike[str], start: str | os.PathLike[str] = os.c
 
 
 def is_early(words: Sequence[str]) -> bool:
-    """Return whether LAMMPS takes a command only before the box."""
+    """Return whether the command with these `words` must come before the box is created."""
     return words[0] in BEFORE_BOX or is_kim(words, "init")
 
 
@@ -199,8 +213,10 @@ def without_output(text: str) -> str:
 
 
 def before_box(text: str) -> tuple[list[str], str]:
-    """Commands of a script that must come before the box, and the script without them."""
-    early, rest, joined = [], [], False
+    """Return the commands that must precede the box, and the script with them commented out."""
+    early = []
+    rest = []
+    joined = False
     for line in text.splitlines():
         words = words_of(line, keep_quotes=True)
         goes_on = line.rstrip().endswith("&")
@@ -213,13 +229,13 @@ def before_box(text: str) -> tuple[list[str], str]:
 
 
 def without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
-    """A script in which the lines with exactly these words are comments."""
+    """Comment out the lines of a script whose words equal one of `commands`."""
     lines = text.splitlines(keepends=True)
     return "".join(f"# {x}" if words_of(x) in commands else x for x in lines)
 
 
 def order_problem(line: Line, elements: Sequence[str]) -> str:
-    """A message if a `pair_coeff * *` names the `elements` in another order; else ""."""
+    """Return a message if a `pair_coeff * *` names the `elements` in another order, or ""."""
     return describe_wrong_order(name_types([line.words]), elements)
 
 
@@ -232,7 +248,7 @@ def check_folder(file: InputFile[Any]) -> None:
 
 
 def name_problem(line: Line, place: Place) -> str:
-    """A message if a command names a missing potential or a file beyond ASCII; else ""."""
+    """Return a message if a command names a missing potential or a non-ASCII file, or ""."""
     for name in words_of(line.text):
         if not name.isascii() and place(name).exists():
             return f"{name}: LAMMPS takes letters beyond ASCII out of its commands; rename it"
@@ -245,7 +261,7 @@ def name_problem(line: Line, place: Place) -> str:
 
 
 def find(place: Place, word: str) -> Path | None:
-    """The file that a word of a command names, as LAMMPS finds it, or a shipped model."""
+    """Find the file that a word names, as LAMMPS would, or a shipped model; None if neither."""
     with suppress(QuorumError):  # no LAMMPS wheel: the machine's LAMMPS may know more folders
         use_shipped_potentials()
     folders = os.environ.get("LAMMPS_POTENTIALS", "").split(os.pathsep)
@@ -255,16 +271,16 @@ def find(place: Place, word: str) -> Path | None:
 
 
 def law_of(lines: Iterable[Line]) -> str:
-    """The commands that affect the dynamics, one a line, with single spaces between words."""
+    """Join the commands that affect the dynamics, one per line, with single spaces."""
     return "\n".join(single_spaced(line.text) for line in lines if line.words[0] not in _REPORTS)
 
 
 def named_files(place: Place, lines: Iterable[Line]) -> dict[str, str]:
-    """SHA-256 of the files that commands name, found as LAMMPS does, and of shipped models."""
+    """Return the SHA-256, by name, of each file or shipped model that the commands name."""
     digests = {}
     kept = (line for line in lines if line.words[0] not in _REPORTS)
     for word in sorted({word for line in kept for word in words_of(line.text)[1:]}):
-        # stored runs have no digests of names with blanks, and must go on
+        # stored runs have no digests of names with blanks, and must remain resumable
         if word and not {"$", " "} & {*word} and (file := find(place, word)):
             digests[file.name if file.parent == DATA else word] = sha256_of(file)
     return digests

@@ -1,4 +1,4 @@
-"""Signs that a run has left its phase, from its density waves and the sites of its atoms.
+"""Detect that a run has left its phase, from its density waves and the sites of its atoms.
 
 The amplitude of a wave is |Σ exp(i k·r)| / N, in scaled coordinates, and S = N amplitude².
 """
@@ -25,25 +25,27 @@ if TYPE_CHECKING:
     from .box import Frame
 
 
-_STRONG, _ABSENT = 0.4, 0.02  # amplitudes of the ideal crystal
-_LEFT = 0.3  # least part of a strong amplitude; sound crystals keep 0.6 and more
-_FROZEN_AMPLITUDE = 0.6  # the same for boxes so small that no wave can reach that S
+_STRONG = 0.4  # amplitude above which a wave of the ideal crystal is a strong peak
+_ABSENT = 0.02  # amplitude below which the ideal crystal has no peak
+_LEFT = 0.3  # of a strong amplitude; stable crystals keep 0.6 and more
+_FROZEN_AMPLITUDE = 0.6  # marks freezing in boxes too small for any wave to reach S = FROZEN
 _NEW_PEAK = 20.0  # largest S of a crystal's mean density where its sites have no peak
 _DEMIXED = 0.15  # largest S/N of the composition, over x (1 − x); two slabs have 0.4
-_DEMIXED_LOOKS = 3  # in succession; near a critical point one frame may exceed that by chance
+_DEMIXED_FRAMES = 3  # in succession; near a critical point one frame may exceed that by chance
 ORDERED = 15.0  # largest S of the composition over x (1 − x), for any wave in the mean over a run
 _SHAPE = 1.25  # largest ratio of two principal stretches; Bain's path from fcc to bcc has 1.41
 STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
 _FLOW = 0.5  # least rms displacement of a melt, in ρ^(−1/3)
 # least atoms of an element whose flow, and whose density waves, are judged by themselves
 _ATOMS_FOR_FLOW, _ATOMS_FOR_WAVES = 20, 48
-_FROZEN_ELEMENT = 0.7  # largest amplitude of one element, if its atoms are too few for that S
+_FROZEN_ELEMENT = 0.7  # largest amplitude of one element, if too few atoms for S = FROZEN
 _SWELLING = 1.15  # largest factor on the volume from the first to the last quarter of a run
 # Distances over ρ^(−1/3). Vibrations make 0.2 at most.
 UNBOUND, MOLTEN = 0.3, 0.8  # atoms have begun to leave their sites; they have all left them
 _ALL_UNBOUND = 0.5  # of the slowest atoms, in a crystal that has melted
 _SLOWEST = 0.2  # fraction of the atoms; the others of an ionic conductor may well be fast
-_N_BLOCKS, _N_LOOKS = 3, 5  # of a finished run, which must all be in its phase; frames of each
+_N_BLOCKS = 3  # of a finished run, which must all be in its phase
+_FRAMES_PER_BLOCK = 5  # frames that are tested in each block
 
 Change = Reason | Literal[""]  # how a run has left its phase; "" if it has not
 _change = partial(Reason, level="invalid")
@@ -64,36 +66,42 @@ class PhaseChanged(Exception):
 
 
 def change_by(error: PhaseChanged | QuorumError) -> Reason:
-    """The change for which an exception has ended a run."""
+    """Return the `Reason` that corresponds to the exception that ended a run."""
     if isinstance(error, PhaseChanged):
         return as_reason(error.args[0])
     return _change(Kind.RUN_FAILS, f"its run fails ({error})")
 
 
 class Watch:
-    """Looks at the frames of one run. Its methods return how the phase has changed, or "".
+    """Monitors the frames of a run. Its `of_…` methods return how the phase has changed, or "".
+
+    In all methods, `scaled` are fractional positions (N, 3), and `cell_A` is a cell (3, 3) with the
+    vectors as rows.
 
     Args:
-        atoms: the box with the ideal sites of a crystal; of a melt, any of its frames.
-        cell_A: (3, 3) the cell with which the run begins.
-        sites: (N, 3) scaled sites of a crystal; by default the ideal ones.
+        atoms: For a crystal, the box with its ideal sites; for a melt, any frame.
+        cell_A: The cell at the start of the run.
+        sites: Scaled sites (N, 3) of a crystal; by default the ideal ones.
     """
 
     def __init__(
         self, atoms: Atoms, is_melt: bool, cell_A: Array, sites: Array | None = None
     ) -> None:
-        self.is_melt, self._n_atoms, self._ideal_cell_A = is_melt, len(atoms), atoms.cell.array
+        self.is_melt = is_melt
+        self._n_atoms = len(atoms)
+        self._ideal_cell_A = atoms.cell.array
         self.volume_A3 = np.linalg.det(cell_A)
         self._numbers = wave_numbers(atoms, REACH).astype(int)
         ideal = atoms.get_scaled_positions(wrap=False)
         self._ideal = np.abs(self._waves(ideal))
         self.sites = ideal if sites is None else sites
         self._centre = np.zeros(3)
-        self._sum_of_waves, self._n_looks = np.zeros(len(self._numbers), dtype=complex), 0
+        self._sum_of_waves = np.zeros(len(self._numbers), dtype=complex)
+        self._n_looks = 0
         # S/N of the composition over x (1 − x), for each element
         self._sum_of_order = np.zeros((1, len(self._numbers)))
-        self._n_demixed = 0  # of the last looks
-        # of a melt with several: one may stand on a lattice while the others flow through it
+        self._n_demixed = 0  # consecutive frames that looked demixed
+        # a mask for each element, if several: one may form a lattice while the others flow
         self._elements = [atoms.numbers == z for z in np.unique(atoms.numbers)]
         self._elements = self._elements if len(self._elements) > 1 else []
         self.has_strays = False  # too many atoms of a crystal were seen far from their sites
@@ -103,21 +111,22 @@ class Watch:
         return amplitudes_of(self._numbers, scaled, weights)
 
     def of_bonds(self, scaled: Array, cell_A: Array) -> Change:
-        """A broken molecule; a phase of atoms has none."""
+        """Check for a broken molecule; always "" here, as only subclasses have molecules."""
         return ""
 
     def order_of(self, scaled: Array, cell_A: Array) -> Any:
-        """The order of the atoms in which those of a crystal belong to their sites."""
+        """Return the index that sorts atoms onto their sites; here it keeps their order."""
         return slice(None)
 
     def displacements(self, scaled: Array, cell_A: Array) -> Array:
-        """(N, 3) scaled displacements of a crystal's atoms from their sites, less their mean."""
+        """Return `find_steps(scaled)`, and set `has_strays` if an atom is far from its site."""
         steps = self.find_steps(scaled)
         farthest_A = np.linalg.norm(steps @ cell_A, axis=1).max()
         self.has_strays |= bool(farthest_A > STRAY * self.spacing_A(cell_A))
         return steps
 
     def find_steps(self, scaled: Array) -> Array:
+        """Track the common drift, and return the other scaled displacements (N, 3) from sites."""
         steps = scaled - self.sites - self._centre
         steps -= steps.round()
         self._centre = self._centre + steps.mean(axis=0)
@@ -136,32 +145,42 @@ class Watch:
         return False
 
     def is_on_sites(self, scaled: Array, cell_A: Array) -> bool:
-        """Return whether springs may hold this frame; True for a melt."""
+        """Return whether an Einstein crystal can describe this frame; True for a melt."""
         return not (self.has_slid(scaled, cell_A) or self.has_hopped(scaled, cell_A))
 
     def spacing_A(self, cell_A: Array) -> float:
+        """Return the mean atomic spacing ρ^(−1/3) in this cell."""
         return float(np.linalg.det(cell_A) / self._n_atoms) ** (1 / 3)
 
     def of_volume(self, cell_A: Array, is_settled: bool = True) -> Change:
-        """A melt begins loosely packed, and may shrink by any factor until it has settled."""
+        """Check for boiling or collapse, by comparing the volume with the initial one.
+
+        A melt starts at low density, so it may shrink by any factor until it `is_settled`.
+        """
         growth = float(np.linalg.det(cell_A) / self.volume_A3)
         return change_of_volume(max(growth, 1.0) if self.is_melt and not is_settled else growth)
 
     def of_drift(self, volumes_A3: Array) -> Change:
-        """A bubble that has begun to grow within a block."""
+        """Check the volumes (n_samples,) of one block for the growth of a bubble."""
         first, *_, last = np.array_split(volumes_A3, 4)
         return BOILS if last.mean() > _SWELLING * first.mean() else ""
 
     def of_frame(self, scaled: Array, cell_A: Array, marks: Any = None) -> Change:
-        """`marks` (N,) or (elements, N) are 1 for the atoms of an element that swaps move, 0 for
-        its other sites, and NaN for those of other sublattices."""
+        """Check one frame for melting, freezing, demixing or a change of crystal structure.
+
+        The frame is also added to the averages that `of_mean_density` tests.
+
+        Args:
+            marks: Shape (N,) or (elements, N), for runs with swaps: 1 for the atoms of an element,
+                0 for the other sites of its sublattice, and NaN for other sublattices.
+        """
         if marks is not None:
             longest = np.abs(self._numbers).sum(axis=1) == 1
             order = np.array([self._order(scaled, x) for x in np.atleast_2d(marks).astype(float)])
             self._sum_of_order = self._sum_of_order + order
             is_demixed = order[:, longest].max() > max(_DEMIXED, 12 / self._n_atoms)
             self._n_demixed = self._n_demixed + 1 if is_demixed else 0
-            if self._n_demixed >= _DEMIXED_LOOKS:
+            if self._n_demixed >= _DEMIXED_FRAMES:
                 return SEPARATES
         waves = self._waves(scaled)
         if self.is_melt:
@@ -177,12 +196,15 @@ class Watch:
         return SHEARS if stretches[0] > _SHAPE * stretches[2] else ""
 
     def _order(self, scaled: Array, marks: Array) -> Array:
-        """S/N of the waves of one element, over what a random arrangement has for S."""
+        """Return S/N of one element for each wave, divided by the S of a random arrangement."""
         excess = np.nan_to_num(marks - np.nanmean(marks))
         return np.asarray(np.abs(self._waves(scaled, excess)) ** 2 / ((excess**2).mean() or 1.0))
 
     def measure_strongest_order(self, marks: Array) -> float:
-        """Return the largest S of one element on the sites, over that of a random arrangement."""
+        """Return the largest S of one element on the sites, relative to a random arrangement.
+
+        `marks` (N,) identify the element, as in `of_frame`.
+        """
         return float(self._n_atoms * self._order(self.sites, marks).max())
 
     def _has_sublattice(self, scaled: Array) -> bool:
@@ -199,7 +221,7 @@ class Watch:
         )
 
     def of_mean_density(self) -> Change:
-        """Peaks that the sites of a crystal lack, in the mean over all frames so far."""
+        """Check the mean over all frames so far for chemical order and for new Bragg peaks."""
         if self._n_atoms * self._sum_of_order.max() > ORDERED * self._n_looks > 0:
             return ORDERS
         amplitudes = np.abs(self._sum_of_waves[self._ideal < _ABSENT]) / max(self._n_looks, 1)
@@ -207,29 +229,37 @@ class Watch:
         return GAINS_PEAKS if has_new else ""
 
     def of_flow(self, travelled: Array, cell_A: Array) -> Change:
-        """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
+        """Check that a melt diffuses, from its scaled displacements `travelled` (N, 3)."""
         parts = [travelled[own] for own in self._elements if own.sum() >= _ATOMS_FOR_FLOW]
         moved_A = min(rms_displacement(part @ cell_A) for part in (travelled, *parts))
         return DOES_NOT_FLOW if moved_A < _FLOW * self.spacing_A(cell_A) else ""
 
 
 def change_of_volume(growth: float) -> Change:
-    """The change of a phase whose volume has been multiplied by this factor."""
-    return BOILS if growth > MOST_GROWTH else COLLAPSES if growth < 1 / MOST_GROWTH else ""
+    """Return `BOILS`, `COLLAPSES` or "", given the ratio of the volume to the initial one."""
+    if growth > MOST_GROWTH:
+        return BOILS
+    return COLLAPSES if growth < 1 / MOST_GROWTH else ""
 
 
 def rms_displacement(displacements: Array) -> float:
-    """The root mean square of displacements (N, 3), without their common drift."""
+    """Return the root mean square of displacements (N, 3), without their common drift."""
     return math.sqrt(displacements.var(axis=0).sum())
 
 
 def change_of_enthalpy(enthalpies: Array, limit: float, is_melt: bool) -> Change:
-    """The change of a run in which a block crosses an enthalpy between crystal and melt.
+    """Return `MELTS` or `FREEZES` if a block mean of the enthalpy crosses a limit, or else "".
 
-    This finds the freezing of a melt that is too small for its density waves to show it.
+    This detects the freezing of a melt that is too small for its density waves to show it.
+
+    Args:
+        enthalpies: Time series (n_samples,).
+        limit: An enthalpy between those of crystal and melt, in the same unit.
     """
     means = average_enthalpies(enthalpies)
-    return "" if ((means > limit) == is_melt).all() else FREEZES if is_melt else MELTS
+    if ((means > limit) == is_melt).all():
+        return ""
+    return FREEZES if is_melt else MELTS
 
 
 def average_enthalpies(enthalpies: Array) -> Array:
@@ -238,37 +268,41 @@ def average_enthalpies(enthalpies: Array) -> Array:
 
 
 def change_in_trajectory(path: Path, start: Atoms, is_melt: bool, by_motion: bool) -> Change:
-    """The change of phase in a finished run, by its density waves.
+    """Return how the phase changed in a finished run, by its density waves; "" if it did not.
 
     Args:
-        start: the box with which it began; of a crystal, with the ideal sites.
-        by_motion: also judge how far the atoms have moved in the second half of the run. An element
-            that diffuses through the lattice of the others is then no part of the crystal.
+        path: The trajectory file.
+        start: The initial box; for a crystal, with the ideal sites.
+        by_motion: Also test how far the atoms moved in the second half of the run. An element that
+            diffuses through the lattice of the others then does not count as part of the crystal.
     """
-    chunks, first_A = [*Trajectory(path).chunks()], start.cell.standard_form()[0].array
+    chunks = [*Trajectory(path).chunks()]
+    first_A = start.cell.standard_form()[0].array
     cells_A = np.array([unflipped(cell_A, first_A) for x in chunks for cell_A in x.cells])
     scaled = np.concatenate([x.positions for x in chunks]) @ np.linalg.inv(cells_A)
     is_bound = np.ones(len(start), dtype=bool)
     if by_motion:
-        distances = _travelled(scaled[len(scaled) // 2 :], start)
+        distances = _measure_travel(scaled[len(scaled) // 2 :], start)
         slowest = np.quantile(distances, _SLOWEST)
-        if slowest < UNBOUND if is_melt else slowest > _ALL_UNBOUND:
+        has_changed = slowest < UNBOUND if is_melt else slowest > _ALL_UNBOUND
+        if has_changed:
             return DOES_NOT_FLOW if is_melt else MELTS
         bound = [z for z in {*start.numbers} if np.median(distances[start.numbers == z]) < UNBOUND]
         is_bound = np.isin(start.numbers, bound) if bound and not is_melt else is_bound
     if is_melt and len(start) * _FROZEN_AMPLITUDE**2 < FROZEN:  # so few atoms can look frozen
         return ""
     watch = Watch(start[is_bound], is_melt, first_A)
-    looks = np.linspace(0, len(scaled) - 1, _N_BLOCKS * _N_LOOKS).astype(int)
+    looks = np.linspace(0, len(scaled) - 1, _N_BLOCKS * _FRAMES_PER_BLOCK).astype(int)
     for rows in looks.reshape(_N_BLOCKS, -1):
         changes = [watch.of_frame(scaled[k, is_bound], cells_A[rows].mean(axis=0)) for k in rows]
-        if 2 * len(seen := [x for x in changes if x]) > _N_LOOKS:  # one frame may mislead
+        seen = [x for x in changes if x]
+        if 2 * len(seen) > _FRAMES_PER_BLOCK:  # one frame may mislead
             return seen[-1]
     return ""
 
 
-def _travelled(scaled: Array, start: Atoms) -> Array:
-    """(N,) distance of each atom from the first to the last of some frames, in ρ^(−1/3)."""
+def _measure_travel(scaled: Array, start: Atoms) -> Array:
+    """Return each atom's distance (N,) from the first to the last frame, in units of ρ^(−1/3)."""
     steps = np.diff(scaled, axis=0)
     moved_A = (steps - np.rint(steps)).sum(axis=0) @ start.cell.array
     distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)
@@ -276,7 +310,7 @@ def _travelled(scaled: Array, start: Atoms) -> Array:
 
 
 def unflipped(edges_A: Array, first_A: Array) -> Array:
-    """The edges of a box of LAMMPS without the flips since it had the edges `first_A`."""
+    """Undo LAMMPS's box flips: return the cell (3, 3) with tilts closest to those of `first_A`."""
     edges_A = edges_A.copy()
     for row, column in ((1, 0), (2, 1), (2, 0)):
         now, before = (x[row, column] / x[column, column] for x in (edges_A, first_A))
@@ -292,7 +326,12 @@ _LEAST_ORDER = 0.5  # of the largest order that the composition allows
 
 
 def judge_order(is_own_site: Any, has_element: Any) -> Change:
-    """Return `DISORDERS` if an element no longer prefers its sites; both are (N,) truth values."""
+    """Return `DISORDERS` if an element no longer prefers its own sublattice, or else "".
+
+    Args:
+        is_own_site: Mask (N,) of the sites of the element's sublattice.
+        has_element: Mask (N,) of the sites that the element occupies.
+    """
     order = has_element[is_own_site].mean() - has_element[~is_own_site].mean()
     x, share = has_element.mean(), is_own_site.mean()
     return DISORDERS if order < _LEAST_ORDER * min(x / share, (1 - x) / (1 - share)) else ""

@@ -1,6 +1,6 @@
 """Reversible stretches of Monte Carlo on a cheap potential, as proposals for an expensive one.
 
-A stretch is some cycles. A cycle makes these moves once, in a random order:
+A stretch is a sequence of cycles. A cycle makes these moves once, in a random order:
 
 - `CYCLE_STEPS` steps from new momenta, accepted by the total energy (hybrid Monte Carlo);
 - the trials of one set of swapping atoms, by `fix quorum/swap` with learned chains;
@@ -8,7 +8,7 @@ A stretch is some cycles. A cycle makes these moves once, in a random order:
 
 Each move obeys detailed balance, and each order is as likely as its reverse. So a stretch obeys
 detailed balance too, at any time step. Masses do not matter to it, and are all equal. A stretch may
-be limited to some atoms, which must be chosen without a look at the present configuration.
+be limited to some atoms, which must be chosen independently of the current configuration.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ CYCLE_STEPS = 10
 LEARNING_CYCLES = 100  # in which swaps learn their chains
 _FORMAT = Format("quorum-md stretches", 1)
 _SWAP_STEP = 1000  # the swaps of set k act at this step + k, which no dynamics reaches
-_WANTED_OF_STEPS, _WANTED_OF_CELL = 0.8, 0.45  # acceptances
+_MD_ACCEPTANCE = 0.8
+_CELL_ACCEPTANCE = 0.45
 _ADAPTATION = 0.3  # change of ln(size of a move) for a miss of its acceptance by 1
 _MASS_DA = 100.0
 
@@ -53,7 +54,7 @@ class StretchState:
     n_changed: tuple[int, ...] = ()  # sites that have lost each type in these
 
     def count(self, lost_types: Integers) -> None:
-        """Count an accepted stretch, by the former types of the sites that it has changed."""
+        """Count an accepted stretch; `lost_types` are the former types of the changed sites."""
         self.n_accepted += 1
         counts = np.bincount(lost_types - 1, minlength=len(self.n_changed))
         self.n_changed = tuple((counts + self.n_changed).tolist())
@@ -79,13 +80,20 @@ class Stretches:
         motion = system.cell_motion
         single = [x for x in (*EDGES, *TILTS) if x in motion.free and x not in motion.coupled]
         # the components that change together, as ("x", "y", "z") or ("xy",)
-        self._cell_moves = [(x,) for x in single] + [(*motion.coupled,)] * bool(motion.coupled)
+        coupled = [(*motion.coupled,)] if motion.coupled else []
+        self._cell_moves = [(x,) for x in single] + coupled
         self._kT_eV = thermal_energy_eV(temperature_K)
         self.state = StretchState()
         self._is_adapting = False
 
     def start(self, potential: str, start: Configuration, n_types: int, seed: int) -> None:
-        """Open the instance with the commands of a potential; its swaps begin to learn."""
+        """Open the instance and load a configuration; the swaps begin their learning phase.
+
+        Args:
+            potential: LAMMPS commands of the cheap potential, in metal units.
+            n_types: Number of atom types.
+            seed: Seed of the swap fixes.
+        """
         self._reopen = partial(self._create, potential, start, n_types, seed)
         self._reopen()
         strain = 0.02 / math.sqrt(len(start.rows))
@@ -117,10 +125,11 @@ class Stretches:
     def run(
         self, n_cycles: int, rng: Generator, chosen: Mask | None = None, *, adapts: bool = False
     ) -> None:
-        """Make a stretch. It is reversible unless it `adapts`, or swaps are still learning.
+        """Run one stretch. It is reversible unless it `adapts`, or swaps are still learning.
 
         Args:
-            chosen: (N,) the atoms that may move and swap; all by default.
+            chosen: Mask (N,) of the atoms that may move and swap; all by default.
+            adapts: Tune the time step and the strains towards their target acceptance rates.
         """
         self._is_adapting = adapts
         self._chosen = np.ones(len(self.system.held), bool) if chosen is None else chosen
@@ -139,7 +148,8 @@ class Stretches:
             sites = swaps.atoms & self._chosen
             can_swap = len({*self.configuration.rows[sites, TYPE]}) > 1
             self._fill_group(f"sites{k}", sites if can_swap else swaps.atoms)
-            numbers += [k] * can_swap
+            if can_swap:
+                numbers.append(k)
         return numbers
 
     def _fill_group(self, name: str, is_member: Mask) -> None:
@@ -150,7 +160,7 @@ class Stretches:
             self.replica.execute(f"group {name} {words}")
 
     def cool_swaps(self, factor: float) -> None:
-        """Let swaps be made at this factor on the temperature; 1 gives the ensemble again."""
+        """Run the swaps at `factor` times the temperature; 1 restores the correct ensemble."""
         for k in range(len(self.system.swaps)):
             self.replica.execute(f"fix_modify swaps{k} T {factor * self.temperature_K!r}")
 
@@ -219,7 +229,7 @@ class Stretches:
             trial, energy_eV, gain_eV = self.configuration, math.inf, math.inf
         chance = self._conclude(trial, energy_eV, -gain_eV / self._kT_eV, rng)
         if self._is_adapting:
-            self.state.timestep_ps *= math.exp(_ADAPTATION * (chance - _WANTED_OF_STEPS))
+            self.state.timestep_ps *= math.exp(_ADAPTATION * (chance - _MD_ACCEPTANCE))
 
     def _swap(self, number: int, _: Generator) -> None:
         """Make the trials of a set of atoms, in a step in which no time passes."""
@@ -256,12 +266,12 @@ class Stretches:
         log_chance = log_jacobian - (energy_eV - self.energy_eV + work_eV) / self._kT_eV
         chance = self._conclude(trial, energy_eV, log_chance, rng)
         if self._is_adapting:
-            self.state.strains[name] *= math.exp(_ADAPTATION * (chance - _WANTED_OF_CELL))
+            self.state.strains[name] *= math.exp(_ADAPTATION * (chance - _CELL_ACCEPTANCE))
 
     def _conclude(
         self, trial: Configuration, energy_eV: float, log_chance: float, rng: Generator
     ) -> float:
-        """Keep the trial that LAMMPS has, or go back. Returns the probability of keeping it."""
+        """Accept or undo the trial that LAMMPS has loaded; return the acceptance probability."""
         chance = find_chance(log_chance)
         if rng.random() < chance:
             self.configuration, self.energy_eV = trial, energy_eV
@@ -271,16 +281,16 @@ class Stretches:
 
 
 def find_chance(log_ratio: float) -> float:
-    """Return the probability of acceptance by Metropolis's rule; 0 for a ratio that is NaN."""
+    """Return the Metropolis acceptance probability min(1, exp(log_ratio)); 0 for NaN."""
     return 0.0 if math.isnan(log_ratio) else math.exp(min(0.0, log_ratio))
 
 
 def draw_velocities(masses: Array, kT: float, held: Mask, rng: Generator) -> Array:
-    """Return (N, 3) velocities by Maxwell, without total momentum along axes that nothing holds.
+    """Draw Maxwell velocities (N, 3), with zero total momentum along unconstrained axes.
 
     Args:
-        masses: (N,) in a unit in which m v²/2 is an energy in the unit of `kT`.
-        held: (N, 3) True for the coordinates that rest.
+        masses: Shape (N,), in a unit in which m v²/2 is an energy in the unit of `kT`.
+        held: Mask (N, 3) of the fixed coordinates, which get zero velocity.
     """
     velocities = rng.standard_normal(held.shape) * np.sqrt(kT / masses)[:, None]
     drift = masses @ velocities / masses.sum()
@@ -288,7 +298,14 @@ def draw_velocities(masses: Array, kT: float, held: Mask, rng: Generator) -> Arr
 
 
 def choose_region(sites: Atoms, share: float, rng: Generator) -> Mask | None:
-    """Return (N,) a share of the atoms, which lie around a random point in a fixed structure."""
+    """Select the fraction `share` of the sites that lie nearest to a random point.
+
+    Args:
+        sites: A fixed reference structure, so that the choice is independent of the configuration.
+
+    Returns:
+        A mask (N,), or None for all atoms if `share` is 1 or more.
+    """
     if share >= 1:
         return None
     apart = sites.get_scaled_positions() - rng.random(3)
@@ -297,7 +314,7 @@ def choose_region(sites: Atoms, share: float, rng: Generator) -> Mask | None:
 
 
 def deform(configuration: Configuration, cell_A: Array) -> Configuration:
-    """Return the same scaled positions in another cell (3, 3), whose columns are its vectors."""
+    """Map a configuration to a cell (3, 3; vectors as columns) at fixed scaled positions."""
     corner_A = configuration.box[:3]
     gradient = cell_A @ np.linalg.inv(convert_box(configuration.box))
     rows = configuration.rows.copy()

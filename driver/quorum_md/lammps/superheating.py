@@ -8,23 +8,25 @@ from collections.abc import Callable
 from ..units import BOLTZMANN_EV_K
 
 # kT of melting over bulk modulus times volume: 0.006 for lead, 0.011 for copper, 0.03 for salts
-_MELTING_PART = 0.012
+_MELTING_RATIO = 0.012
 _SUPERHEATING = 1.28  # temperature at which a small crystal melts, over its melting point
-_STRIDE = 1.3  # factors between temperatures: of the search, and at which it ends
-_RESOLUTION = 1.08
+_STRIDE = 1.3  # largest factor between successive temperatures of the search
+_RESOLUTION = 1.08  # ratio of the bracketing temperatures at which the search ends
 _MOST_RUNS = 8
 
 
 def guess_of_melting_K(bulk_energy_eV: float) -> float:
-    """A melting point within a factor of two, from the bulk modulus times the volume per atom."""
-    return _MELTING_PART * bulk_energy_eV / BOLTZMANN_EV_K
+    """Estimate a melting point within a factor of two, from bulk modulus × volume per atom."""
+    return _MELTING_RATIO * bulk_energy_eV / BOLTZMANN_EV_K
 
 
 def guess_by_superheating_K(has_held: Callable[[float], bool], guess_K: float) -> float:
-    """Return a melting point within some 15 %, by bisection from a rougher one.
+    """Estimate a melting point within about 15 %, by bisection for the limit of superheating.
 
     Args:
-        has_held: runs the crystal shortly at a temperature in K, and returns whether it has held.
+        has_held: Runs the crystal briefly at a temperature in K, and returns whether it stayed
+            solid.
+        guess_K: A rougher estimate of the melting point, from which the search starts.
     """
     held_K = 0.0
     lost_K = math.inf

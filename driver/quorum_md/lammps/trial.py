@@ -44,7 +44,12 @@ write_dump all custom atoms type x y z fx fy fz modify sort id format float %.15
 
 
 def try_plugin(program: Path, plugins: str) -> None:
-    """Run 10 steps with a LAMMPS_PLUGIN_PATH; raises `QuorumError` with what went wrong."""
+    """Run 10 steps with the plugin; raise `QuorumError` if they fail or differ from Python.
+
+    Args:
+        program: The LAMMPS executable.
+        plugins: The value of LAMMPS_PLUGIN_PATH.
+    """
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         (folder / "bias.dat").write_text(_BIAS)
