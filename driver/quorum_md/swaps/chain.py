@@ -40,11 +40,11 @@ from .moves import CanonicalSwap, Flip, Move, Trial
 # bias(atomic numbers, change): the change in the bias energy, in eV
 BiasChange = Callable[[Integers, Change], float]
 
-_DRAWN = 4096  # number of trials whose random numbers are drawn at once
+_TRIALS_PER_DRAW = 4096  # number of trials whose random numbers are drawn at once
 
 
 def log_largest(s: float) -> float:
-    """ln g(s), where g(s) is the upper limit on the acceptance of a trial of estimated cost s kT.
+    """Return ln g(s), where g(s) bounds the acceptance of a trial of estimated cost s kT.
 
     A trial of true cost d kT is accepted with probability min(g(s), g(−s) exp(−d)). If its random
     number is above g(s), it is rejected without the expensive d. The reverse trial has −s and −d,
@@ -56,7 +56,7 @@ def log_largest(s: float) -> float:
 
 
 def check_rounding(potential: Potential, atoms: Atoms, kT_eV: float) -> None:
-    """Raise `QuorumError` if the energies of a potential are too coarse for Monte Carlo moves."""
+    """Raise `QuorumError` if the energy of `atoms` is too coarsely rounded compared with kT."""
     evaluation = potential.forward([atoms], False)
     rows_eV = evaluation.energies_eV[:1]
     if evaluation.atom_energies_eV and np.isfinite(potential.interaction_range_A):
@@ -66,7 +66,7 @@ def check_rounding(potential: Potential, atoms: Atoms, kT_eV: float) -> None:
 
 
 def count_work(energies: LocalEnergies, change: Change) -> float:
-    """Work of the evaluation of a change, in energies of single atoms."""
+    """Estimate the cost of evaluating a change, in units of one per-atom energy."""
     return CALL_WORK + len(energies.touched(change) if energies.local else energies.numbers)
 
 
@@ -78,7 +78,7 @@ class PairCount(NamedTuple):
 
 
 def momenta_of_masses(momenta: Array, before: Array, after: Array) -> Array:
-    """Momenta after a change of masses, with the same kinetic energy and a Maxwell distribution.
+    """Adapt momenta to new masses, keeping the kinetic energy and the Maxwell distribution.
 
     u = p/√m has the same distribution for all atoms, and is orthogonal to √m if the total momentum
     is 0. Axis by axis, u gets the rotation that takes the unit vector along √m to that along √m′.
@@ -270,8 +270,8 @@ class SwapMonteCarlo:
     def _run_plain(self, n_trials: int) -> float:
         """Make single trials, and return their work if the chain learns."""
         self._work = 0.0
-        for start in range(0, n_trials, _DRAWN):
-            n = min(_DRAWN, n_trials - start)
+        for start in range(0, n_trials, _TRIALS_PER_DRAW):
+            n = min(_TRIALS_PER_DRAW, n_trials - start)
             # Philox4x64-10 by a counter: trial t gets the same numbers in every engine and after a
             # restart (Salmon, Moraes, Dror and Shaw, SC'11, doi:10.1145/2063384.2063405)
             source = np.random.Philox(key=self.seed, counter=self.attempts)
@@ -313,7 +313,7 @@ class SwapMonteCarlo:
         return drawn[k][3] < exp(min(log_largest(-s) - difference / kT, log_largest(s)))
 
     def _estimate(self, trial: Trial) -> float | None:
-        """Estimated cost of a trial in kT; None if the estimate has not been computed yet."""
+        """Return the estimated cost of a trial in kT; None if it has not been computed yet."""
         estimate_eV = self._estimating.estimate_eV(trial.change)
         if estimate_eV is None:
             return None

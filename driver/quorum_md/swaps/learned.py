@@ -41,7 +41,7 @@ class Engine(NamedTuple):
 
 
 def plan_learning(n_sites: int, n_trials: float) -> int:
-    """Return the usual trials of the learning; 0 if a run of `n_trials` is too short for it."""
+    """Return the usual number of learning trials for `n_sites`; 0 if `n_trials` is too few."""
     return int(open_order_library().quorum_learned_plan(n_sites, c_double(n_trials)))
 
 
@@ -62,7 +62,7 @@ class LearnedSwaps:
         return bool(self._library.quorum_learned_is_plain(self._handle))
 
     def add_trials(self, n_trials: int) -> bool:
-        """Add trials, and return whether `run` has a round to make."""
+        """Request `n_trials` more trials, and return whether `run` now has a round to make."""
         return bool(self._library.quorum_learned_add_trials(self._handle, ctypes.c_int64(n_trials)))
 
     def run(self, engine: Engine) -> None:
@@ -112,13 +112,13 @@ class LearnedSwaps:
             raise QuorumError("swaps: learn: the chains ran out of memory; leave it out")
 
     def describe(self) -> str:
-        """A sentence about the move in use."""
+        """Return a sentence about the move in use."""
         text = ctypes.create_string_buffer(256)
         self._library.quorum_learned_describe(self._handle, text, len(text))
         return text.value.decode()
 
     def state(self) -> str:
-        """All that `restore` needs. Its numbers begin with that of their format."""
+        """Encode the state for `restore` as base64 text; the first number identifies the format."""
         numbers = np.empty(self._library.quorum_learned_state(self._handle, None))
         self._library.quorum_learned_state(self._handle, numbers.ctypes)
         # zlib only adds its checksum: the numbers would not shrink

@@ -41,14 +41,14 @@ class Move(ABC):
 
     @abstractmethod
     def propose(self, u: Sequence[float]) -> Trial:
-        """The trial that the uniform numbers `u` give in the current state."""
+        """Return the trial that four uniform numbers `u` in [0, 1) give in the current state."""
 
     @abstractmethod
     def accepted(self, trial: Trial) -> None:
         """Update the state after a trial was accepted."""
 
     def state(self) -> dict[str, list[int]]:
-        """The state of the move that a restart needs besides the structure."""
+        """Return the state of the move that a restart needs besides the structure."""
         return {}
 
     def restore(self, state: dict[str, list[int]]) -> None:  # noqa: B027 - most have no state
@@ -85,6 +85,7 @@ class CanonicalSwap(Move):
                 )
 
     def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
+        """List the sites of each species and weight the pairs; arguments as in `Move.start`."""
         numbers = atoms.numbers[sites]
         _check_species(numbers)
         self._species = species
@@ -106,6 +107,7 @@ class CanonicalSwap(Move):
         self._cumulative = [weight / total for weight in accumulate(weights)]
 
     def propose(self, u: Sequence[float]) -> Trial:
+        """Choose a pair of species by u[0], and one site of each by u[1] and u[2]."""
         a, b = self._pairs[min(bisect_right(self._cumulative, u[0]), len(self._pairs) - 1)]
         p, q = int(u[1] * len(self._slots[a])), int(u[2] * len(self._slots[b]))
         i, j = self._slots[a][p], self._slots[b][q]
@@ -114,14 +116,17 @@ class CanonicalSwap(Move):
         return Trial(change, (x, y), token=(a, p, b, q))
 
     def accepted(self, trial: Trial) -> None:
+        """Exchange the two sites between the lists of their species."""
         a, p, b, q = trial.token
         slots_a, slots_b = self._slots[a], self._slots[b]
         slots_a[p], slots_b[q] = slots_b[q], slots_a[p]
 
     def state(self) -> dict[str, list[int]]:
+        """Return the sites of each atomic number, in the order on which later trials depend."""
         return {str(z): list(s) for z, s in zip(self._species, self._slots, strict=True)}
 
     def restore(self, state: dict[str, list[int]]) -> None:
+        """Restore the lists of sites from the result of `state`."""
         self._slots = [list(state[str(z)]) for z in self._species]
 
 
@@ -140,6 +145,7 @@ class NeighborSwap(Move):
         self.distance_A = float(distance_A)
 
     def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
+        """Find the eligible neighbours of each site; arguments as in `Move.start`."""
         _check_species(atoms.numbers[sites])
         rows = near_rows(atoms, self.distance_A)
         self._sites = sites.tolist()
@@ -151,6 +157,7 @@ class NeighborSwap(Move):
         self._order = {z: k for k, z in enumerate(species)}
 
     def propose(self, u: Sequence[float]) -> Trial:
+        """Choose a site by u[0], and one of its neighbours by u[1]."""
         k = int(u[0] * len(self._sites))
         i, others = self._sites[k], self._near[k]
         j = others[int(u[1] * len(others))] if others else i
@@ -161,6 +168,7 @@ class NeighborSwap(Move):
         return Trial(change, (x, y) if self._order[x] < self._order[y] else (y, x))
 
     def accepted(self, trial: Trial) -> None:
+        """Record the new elements of the two sites."""
         for site, element in trial.change:
             self._numbers[site] = element
 
@@ -200,6 +208,7 @@ class Flip(Move):
             raise QuorumError(f"flips: concentrations add up to {total:g}; expected 1")
 
     def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
+        """Record the species of each site, and count them; arguments as in `Move.start`."""
         self._species = species
         names = [chemical_symbols[z] for z in species]
         for name in (*self._mu, *self._target):
@@ -217,6 +226,7 @@ class Flip(Move):
         self._count = [list(self._at.values()).count(k) for k in range(len(names))]
 
     def propose(self, u: Sequence[float]) -> Trial:
+        """Choose a site by u[0], and its new element by u[1]."""
         site = self._sites[int(u[0] * len(self._sites))]
         old = self._at[site]
         new = int(u[1] * (len(self._species) - 1))
@@ -232,6 +242,7 @@ class Flip(Move):
         return Trial(((site, y),), (x, y), work_eV=work)
 
     def accepted(self, trial: Trial) -> None:
+        """Record the new element of the site, and update the composition."""
         ((site, element),) = trial.change
         new = self._species.index(element)
         self._count[self._at[site]] -= 1
