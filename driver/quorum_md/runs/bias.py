@@ -14,11 +14,8 @@ from ..migrations.pickles import Restorable
 from .plumed import PlumedFacts
 
 ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column
-_DETAILS = (
-    "_stated_source",
-    "inputs",
-    "clock_fs",
-)  # a record keeps them apart, with a format
+# fields of `Bias` that a record keeps in a separate attribute, which has a format version
+_DETAILS = ("_stated_source", "inputs", "clock_fs")
 _FORMAT = Format("quorum-md biases", 2)
 
 
@@ -55,7 +52,7 @@ class Bias(Restorable):
 
     @property
     def source(self) -> Source:
-        """The code that applied it. Records and pickles up to 0.6.0 have that only in the name."""
+        """The code that applied the bias. Older records and pickles state it only in the name."""
         if self._stated_source:
             return self._stated_source
         if self.column == ENSEMBLE_BIAS or self.name.startswith("PLUMED"):
@@ -64,23 +61,24 @@ class Bias(Restorable):
 
     @property
     def may_be_plumed(self) -> bool:
+        """True if the code that applied the bias can run PLUMED."""
         return self.source in (Source.FIX_PLUMED, Source.FIX_QUORUM, Source.IPI)
 
     @property
     def option(self) -> str:
-        """The value of --bias that takes it off; "" if it reports no energy."""
+        """The value of --bias that removes this bias; "" if it reports no energy."""
         if self.source != Source.FIX_PLUMED:
             return self.column
         names = [f"{action.label or 'LABEL'}.bias" for _, action in self.list_actions()]
         return f"COLVAR:{','.join(names) or 'LABEL.bias'}"
 
     def list_actions(self) -> Iterator[tuple[PlumedFacts, Action]]:
-        """Yield the actions of PLUMED that apply it, each with its input."""
+        """Yield each PLUMED input with each of its actions that applies, or may apply, a force."""
         return ((facts, action) for facts in self.inputs for action in facts.biases)
 
 
 def encode_biases(biases: Sequence[Bias]) -> dict[str, str]:
-    """Return the attributes that hold the biases of a run in a record."""
+    """Encode the biases of a run as JSON texts, keyed by their HDF5 attribute in a record."""
     public = [{k: v for k, v in vars(bias).items() if k not in _DETAILS} for bias in biases]
     details = [
         {"source": x.source, "inputs": [*map(vars, x.inputs)], "clock_fs": x.clock_fs}
@@ -91,7 +89,12 @@ def encode_biases(biases: Sequence[Bias]) -> dict[str, str]:
 
 
 def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
-    """Return the biases in the attributes of a record; raises `QuorumError` for a newer format."""
+    """Read the biases that `encode_biases` wrote; raises `QuorumError` for a newer format.
+
+    Args:
+        attributes: The HDF5 attributes of a run in a record.
+        path: The record, for messages.
+    """
     public = json.loads(attributes.get("biases", "[]"))
     if "bias_details" not in attributes:
         return tuple(Bias(**fields) for fields in public)

@@ -28,7 +28,10 @@ CURE = "for metadynamics print rbias (CALC_RCT), and give --bias COLVAR:LABEL.rb
 
 
 def add_biases(run: Run, biases: Collection[Bias]) -> Run:
-    """Return a run with its biases, and with the actions in their inputs that are unsupported."""
+    """Set the biases of a run, and register the unsupported actions in their PLUMED inputs.
+
+    A PLUMED input that only monitors the run, without any force, does not count as a bias.
+    """
     inputs = [facts for bias in biases for facts in bias.inputs]
     unsupported = [setting for facts in inputs for setting in _find_unsupported(facts)]
     unsupported += (setting for bias in biases for setting in _find_unread(bias, run))
@@ -73,10 +76,14 @@ def judge_changes(
     named: Collection[str] = (),
     normalised: Collection[str] = (),
 ) -> Run:
-    """Return a run with a doubt for each action whose change its weights do not allow for.
+    """Add a doubt for each PLUMED bias that changes in time in a way that the weights ignore.
 
-    These replace the doubts of an earlier call. `biases` are all that acted. `named` are the labels
-    of the actions that are taken off, and `normalised` those whose weights are without c(t).
+    These replace the doubts of an earlier call.
+
+    Args:
+        biases: All biases that acted, including removed ones.
+        named: Labels of the PLUMED actions whose bias is removed.
+        normalised: Labels of the actions that are reweighted with V − c(t), PLUMED's rbias.
     """
     if not any(facts.is_read for bias in biases for facts in bias.inputs):
         return run
@@ -103,14 +110,17 @@ def _advise(action: Action) -> str:
 
 
 def is_among(action: Action, labels: Collection[str]) -> bool:
-    """Return whether some labels have that of an action. PLUMED numbers those without one: @3."""
+    """Return whether `labels` include the label of an action, or `ALL`.
+
+    PLUMED numbers actions without a label, as in "@3". Any such number matches any such action.
+    """
     if action.label:
         return ALL in labels or action.label in labels
     return any(label == ALL or label.startswith("@") for label in labels)
 
 
 def list_changing(run: Run, biases: Collection[Bias]) -> list[tuple[PlumedFacts, Action]]:
-    """Return the biases of PLUMED that change during the frames of a run, each with its input."""
+    """List the PLUMED biases that change during the frames of a run, as pairs (input, action)."""
     return [
         (facts, action)
         for bias in biases

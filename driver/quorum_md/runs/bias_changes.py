@@ -21,23 +21,27 @@ from .bias_actions import CURE, list_changing
 from .bias_energy import StatedBias
 from .run import Run, rms
 
-_FEWEST = 80  # frames in which a change is sought
-_DIFFERENT = 4.5  # standard errors between the first and the last quarter of a run
+_MIN_FRAMES = 80  # shorter runs are not tested
+_MAX_DRIFT_IN_ERRORS = 4.5  # standard errors between the first and the last quarter of a run
 _HARMLESS_KT = 0.2  # change of a bias over a run that does not count
 _UNCERTAIN_KT = 1.0  # the same for c(t), which is only an estimate, and the same for all states
-_FAST = 8.0  # rate at which c(t) changes during the start, relative to the second half of the run
-_WINDOW = 8  # frames over which a moving restraint counts as fixed
+_FILLING_RATE_RATIO = (
+    8.0  # rate at which c(t) changes during the start, relative to the second half of the run
+)
+_WINDOW_FRAMES = 8  # frames over which a moving restraint counts as fixed
 
 
 def doubt_of_change(run: Run, stated: StatedBias | None) -> Reason | None:
-    """A reason if the energy of a bias shows a change for which its weights do not allow.
+    """Return a reason if the bias energy changes in time in a way that the weights ignore.
 
-    `run` has all its biases yet. `stated` is the one to take off, if any.
+    Args:
+        run: The run before any bias is removed.
+        stated: The bias that is to be removed, if any.
     """
-    return next(_doubts(run, stated), None)
+    return next(_find_doubts(run, stated), None)
 
 
-def _doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
+def _find_doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
     normalised = stated.normalised if stated else ()
     if list_changing(run, run.biases) and not (normalised or (stated and stated.is_opes)):
         return  # `judge_changes` names the action
@@ -48,7 +52,7 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
             if has_memory and column and (unit_eV := run.unit_eV(column)):
                 yield from _drift(bias.column, column.values * unit_eV, run.kT_eV)
     elif normalised or stated.is_opes:
-        yield from _drift_of_weights(stated, run.kT_eV)
+        yield from _check_drift_of_weights(stated, run.kT_eV)
     else:
         yield from _drift(stated.name, stated.weighting_eV, run.kT_eV)
     for column in stated.columns if stated else ():
@@ -64,12 +68,12 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
 
 
 def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[Reason]:
-    """A static bias has the same mean in all parts of a run."""
-    if len(bias_eV) < _FEWEST:
+    """Yield a reason if the mean of a bias differs between the first and the last quarter."""
+    if len(bias_eV) < _MIN_FRAMES:
         return
     (first_eV, first_error), (last_eV, last_error) = map(_mean, np.array_split(bias_eV, 4)[::3])
     change_eV, error_eV = last_eV - first_eV, float(np.hypot(first_error, last_error))
-    if abs(change_eV) > max(_DIFFERENT * error_eV, _HARMLESS_KT * kT_eV):
+    if abs(change_eV) > max(_MAX_DRIFT_IN_ERRORS * error_eV, _HARMLESS_KT * kT_eV):
         yield (
             Reason(
                 Kind.CHANGING_BIAS,
@@ -80,9 +84,12 @@ def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[Reason]:
         )
 
 
-def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[Reason]:
-    """Weights that allow for the growth of a bias have the same mean in all parts of a run."""
-    if len(stated.weighting_eV) < _FEWEST:
+def _check_drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[Reason]:
+    """Yield a reason if the mean weight differs between the first and the last quarter.
+
+    Weights that allow for the growth of a bias have the same mean in all parts of a run.
+    """
+    if len(stated.weighting_eV) < _MIN_FRAMES:
         return
     logarithms, errors = [], []
     for part_eV in np.array_split(stated.weighting_eV, 4)[::3]:
@@ -90,7 +97,7 @@ def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[Reason]:
         logarithms.append(np.log(mean) + part_eV.max() / kT_eV)
         errors.append(error / mean)
     change, error = logarithms[1] - logarithms[0], float(np.linalg.norm(errors))
-    if abs(change) > max(_DIFFERENT * error, _UNCERTAIN_KT):
+    if abs(change) > max(_MAX_DRIFT_IN_ERRORS * error, _UNCERTAIN_KT):
         yield (
             Reason(
                 Kind.DRIFT,
@@ -102,23 +109,27 @@ def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[Reason]:
 
 
 def _mean(series: Array) -> tuple[float, float]:
-    """Mean of a series, and its error from the scatter around a straight line."""
+    """Return the mean of a series, and its standard error after removing a linear trend."""
     time = np.linspace(-1, 1, len(series))
     scatter = series - time * (time @ series) / (time @ time)
     return float(series.mean()), float(variance_of_mean(scatter)) ** 0.5
 
 
 def _is_moving(stated: StatedBias, variable: Column, kT_eV: float) -> bool:
-    """True if a bias is a parabola in a variable over a few frames, but not one function of it."""
+    """Return whether a bias looks like a harmonic restraint that moves along a variable.
+
+    Such a bias is a parabola in the variable over a few frames, but is not one function of it over
+    the whole run.
+    """
     every = max(1, len(variable.values) // 1000)
     values, bias_eV = variable.values[::every], stated.weighting_eV[::every]
-    if stated.normalised or len(values) < 5 * _FEWEST or not np.isfinite(values).all():
+    if stated.normalised or len(values) < 5 * _MIN_FRAMES or not np.isfinite(values).all():
         return False
     roughness_eV = rms(np.diff(bias_eV[np.argsort(values)])) / 2**0.5
     if roughness_eV < max(0.3 * bias_eV.std(), _HARMLESS_KT * kT_eV):
         return False
-    n = len(values) // _WINDOW * _WINDOW
-    x, windows_eV = (series[:n].reshape(-1, _WINDOW, 1) for series in (values, bias_eV))
+    n = len(values) // _WINDOW_FRAMES * _WINDOW_FRAMES
+    x, windows_eV = (series[:n].reshape(-1, _WINDOW_FRAMES, 1) for series in (values, bias_eV))
     x = (x - x.mean(axis=1, keepdims=True)) / np.maximum(x.std(axis=1, keepdims=True), 1e-300)
     powers = x ** np.arange(3)
     rest_eV = windows_eV - powers @ (np.linalg.pinv(powers) @ windows_eV)
@@ -128,8 +139,12 @@ def _is_moving(stated: StatedBias, variable: Column, kT_eV: float) -> bool:
 
 
 def frames_of_filling(stated: StatedBias, kT_eV: float) -> int:
-    """Number of frames at the start in which c(t) changes fast, at most half of all."""
-    if stated.rct_eV is None or len(stated.rct_eV) < _FEWEST:
+    """Count the initial frames in which a growing bias still fills its basins, at most half.
+
+    These are the frames in which its offset c(t) changes fast. The result is 0 if c(t) is not
+    known, or changes by less than `kT_eV` in these frames.
+    """
+    if stated.rct_eV is None or len(stated.rct_eV) < _MIN_FRAMES:
         return 0
     blocks = np.array_split(stated.rct_eV, min(100, len(stated.rct_eV) // 8))
     changes_eV = np.diff([block.mean() for block in blocks], prepend=blocks[0][0])
@@ -137,12 +152,19 @@ def frames_of_filling(stated: StatedBias, kT_eV: float) -> int:
     way_eV = np.cumsum(changes_eV if stated.normalised else np.abs(changes_eV))
     half = len(blocks) // 2
     late_rate_eV = (way_eV[-1] - way_eV[half]) / (len(blocks) - 1 - half)
-    lead_eV = (way_eV - _FAST * late_rate_eV * np.arange(1, len(blocks) + 1))[:half]
+    lead_eV = (way_eV - _FILLING_RATE_RATIO * late_rate_eV * np.arange(1, len(blocks) + 1))[:half]
     end = int(np.argmax(lead_eV))
     return sum(map(len, blocks[: end + 1])) if lead_eV[end] > 0 and way_eV[end] > kT_eV else 0
 
 
 def frames_of_start(freed: Run, stated: StatedBias) -> int:
-    """Number of frames in which a bias fills its basins, or the run without it equilibrates."""
+    """Count the initial frames to discard from a biased run.
+
+    They last until the bias has filled its basins, and both it and the run have equilibrated.
+
+    Args:
+        freed: The run after the removal of the bias.
+        stated: The bias that was removed.
+    """
     filling = frames_of_filling(stated, freed.kT_eV)
     return max(filling, transient(stated.weighting_eV), count_transient_frames(freed))

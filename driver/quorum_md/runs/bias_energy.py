@@ -24,10 +24,11 @@ from .bias_actions import ALL, is_among
 from .plumed import PlumedFacts
 from .run import Run, rms
 
-# Allowed difference between two statements of a bias, in units of its fluctuation. That of another
-# run is √2.
-_SAME_STEP, _NEXT_STEP = 0.01, 0.8
-_COPY = 1e-2  # largest difference of a copy of a bias, in units of its fluctuation
+# Allowed difference between two records of one bias, in units of its fluctuation, if they are of
+# the same step or one step apart. The bias of an independent run would differ by √2.
+_SAME_STEP = 0.01
+_NEXT_STEP = 0.8
+_COPY_TOLERANCE = 1e-2  # largest difference of a copy of a bias, in units of its fluctuation
 _SAME_KT = 0.01  # allowed besides, in kT
 
 
@@ -54,13 +55,19 @@ def _is_late(bias: Bias) -> bool:
 
 
 def paired(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
-    """Give each frame the weight of its own step, if the stated bias is that of `fix plumed`.
+    """Correct the lag of LAMMPS's `fix plumed`, so that each frame has the weight of its own step.
 
-    The energy of step n is in the row of step n + 1, unless another `run` begins there. Returns the
-    frames that have such a row, and raises `QuorumError` if most have none.
+    The energy of step n is in the row of step n + 1, unless another `run` begins there. A `stated`
+    bias from any other source is returned unchanged.
+
+    Returns:
+        The frames that have such a following row, and the bias for these frames.
+
+    Raises:
+        QuorumError: most frames lack that row.
     """
     for bias in filter(_is_late, run.biases):
-        report = _report(run, bias) or _rest_of_energy(run, bias)
+        report = _report(run, bias) or _infer_bias_from_energy(run, bias)
         if bias.column == stated.name or (
             report and run.table.has(stated.name) and report.equals(stated.weighting_eV)
         ):
@@ -83,8 +90,16 @@ def paired(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
 def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     """Subtract a bias from the energies that contain it, and drop it from `Run.biases`.
 
-    Returns the run, and the bias with what the run adds to it. Raises `QuorumError` if the run
-    contradicts it, or if it is unclear what the energies contain.
+    The bias stays in `Run.biases` if `stated` may be only a part of it. No weights are set here.
+
+    Args:
+        stated: The bias energy of each frame, from a COLVAR file or from a column of the run.
+
+    Returns:
+        The run, and the bias, completed with c(t) if the run's own energy reveals it.
+
+    Raises:
+        QuorumError: the run contradicts the bias, or it is unclear what the energies contain.
     """
     if several := find_summed(run, stated.name):
         if len({bias.in_energies for bias in several}) > 1:
@@ -94,16 +109,16 @@ def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
             )
         first = several[0]  # the sum is subtracted once
         for bias in several:
-            run = _subtracted(run, bias, stated.acted_eV if bias is first else None, True)
+            run = _subtract_bias(run, bias, stated.acted_eV if bias is first else None, True)
         return run, stated
     for bias in run.biases:
         if bias.column == stated.name:
-            return _subtracted(run, bias, stated.acted_eV, is_whole=True), stated
+            return _subtract_bias(run, bias, stated.acted_eV, is_whole=True), stated
     reports = {bias: report for bias in run.biases if (report := _report(run, bias))}
     for bias, report in reports.items():
         if match := report.match(stated):
             acted_eV, is_whole = match
-            return _subtracted(run, bias, acted_eV, is_whole), _with_rct(stated, acted_eV, run)
+            return _subtract_bias(run, bias, acted_eV, is_whole), _with_rct(stated, acted_eV, run)
     for report in reports.values():
         report.check_unit(stated)
     if stated.mixture:
@@ -119,7 +134,7 @@ def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
                 f"{reports[bias].contradiction(stated)}; give the file of this run and walker, "
                 f"with all its biases, or --bias {bias.column}"
             )
-    return _unconfirmed(run, stated, sources)
+    return _remove_unconfirmed(run, stated, sources)
 
 
 def find_summed(run: Run, name: str) -> list[Bias]:
@@ -129,7 +144,9 @@ def find_summed(run: Run, name: str) -> list[Bias]:
     return biases if len(biases) == len(columns) > 1 else []
 
 
-def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run, StatedBias]:
+def _remove_unconfirmed(
+    run: Run, stated: StatedBias, sources: list[Bias]
+) -> tuple[Run, StatedBias]:
     """Take off a bias that is one of `sources` or a part of one, but equals no column of a run."""
     if len(sources) != 1:
         held = [bias for bias in run.biases if bias.in_energies and bias.column]
@@ -144,7 +161,7 @@ def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run
     is_whole = stated.unnamed_eV is None and not _has_further_parts(bias, stated)
     if run.table.has(bias.column):
         is_whole = False
-    elif (rest := _rest_of_energy(run, bias)) and (match := rest.match(stated)):
+    elif (rest := _infer_bias_from_energy(run, bias)) and (match := rest.match(stated)):
         acted_eV, is_whole = match
         stated = _with_rct(stated, acted_eV, run)
     else:
@@ -168,7 +185,7 @@ def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run
             f"--bias {stated.name}: {run.roles.driving} holds {label}.bias, which is rbias + c(t); "
             f"print {label}.bias or {label}.rct too, or the column {bias.column} of the run"
         )
-    return _subtracted(run, bias, acted_eV, is_whole), stated
+    return _subtract_bias(run, bias, acted_eV, is_whole), stated
 
 
 def _has_further_parts(bias: Bias, stated: StatedBias) -> bool:
@@ -178,7 +195,9 @@ def _has_further_parts(bias: Bias, stated: StatedBias) -> bool:
     return not all(is_among(action, stated.labels) for _, action in bias.list_actions())
 
 
-def _find_held_eV(run: Run, stated: StatedBias, bias: Bias, rest: _Report | None) -> Array | None:
+def _find_held_eV(
+    run: Run, stated: StatedBias, bias: Bias, rest: _ReportedBias | None
+) -> Array | None:
     """Return the bias of the step before, which `fix plumed` has added to the potential energy.
 
     None if no file has it.
@@ -201,7 +220,8 @@ def _withhold_energies(run: Run, bias: Bias) -> Run:
     return replace(run, energy_problem=problem).with_note(f"left out: energies, as {problem}")
 
 
-def _subtracted(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) -> Run:
+def _subtract_bias(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) -> Run:
+    """Subtract `acted_eV` from energies that contain it; drop the bias if that `is_whole`."""
     run = replace(run, removed_biases=(*run.removed_biases, bias))
     if is_whole:
         run = replace(run, biases=tuple(other for other in run.biases if other is not bias))
@@ -216,20 +236,28 @@ def _subtracted(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) ->
 
 
 def find_copies(freed: Run, stated: StatedBias) -> tuple[str, ...]:
-    """Return the names of the columns that hold the energy of a removed bias, in any unit."""
+    """Return the names of the columns that hold the energy of a removed bias, in any unit.
+
+    Args:
+        freed: The run after `taken_off`.
+        stated: The bias that was removed.
+    """
     reports = [_report(freed, bias) for bias in freed.removed_biases]
     known = [stated.weighting_eV, stated.acted_eV, *(x.energy_eV for x in reports if x)]
-    return tuple(
-        column.name
-        for column in freed.table.columns
-        if column.values.ndim == 1 and column.name != freed.roles.driving
+    energies_eV = [energy_eV for energy_eV in known if energy_eV is not None]
+    names = []
+    for column in freed.table.columns:
+        if column.values.ndim != 1 or column.name == freed.roles.driving:
+            continue
         if any(
-            np.allclose(column.values * unit_eV, energy_eV, rtol=0, atol=_COPY * energy_eV.std())
+            np.allclose(
+                column.values * unit_eV, energy_eV, rtol=0, atol=_COPY_TOLERANCE * energy_eV.std()
+            )
             for unit_eV in {*ENERGY_EV.values()}
-            for energy_eV in known
-            if energy_eV is not None
-        )
-    )
+            for energy_eV in energies_eV
+        ):
+            names.append(column.name)
+    return tuple(names)
 
 
 def _with_rct(stated: StatedBias, acted_eV: Array, run: Run) -> StatedBias:
@@ -243,7 +271,7 @@ def _with_rct(stated: StatedBias, acted_eV: Array, run: Run) -> StatedBias:
     return replace(stated, rct_eV=rct_eV, normalised=stated.normalised or ("",))
 
 
-class _Report(NamedTuple):
+class _ReportedBias(NamedTuple):
     """The energy of a bias according to the run itself."""
 
     name: str  # for messages
@@ -255,7 +283,7 @@ class _Report(NamedTuple):
     may_hold_more: bool = False  # it may contain other energies too
 
     def match(self, stated: StatedBias) -> tuple[Array, bool] | None:
-        """The part of this energy that is the stated bias, and True if that is all of it.
+        """Return the part of this energy that is the stated bias, and True if it is the whole.
 
         The two may differ by a function of time. None if they differ by more.
         """
@@ -288,7 +316,7 @@ class _Report(NamedTuple):
             )
 
     def contradiction(self, stated: StatedBias) -> str:
-        """The first half of a sentence on the difference from the stated bias."""
+        """Begin a message that gives the rms difference from the stated bias."""
         difference_eV = self.energy_eV - (
             stated.weighting_eV if stated.acted_eV is None else stated.acted_eV
         )
@@ -307,7 +335,7 @@ class _Report(NamedTuple):
             yield self.energy_eV - stated.unnamed_eV, False
 
     def _misfit(self, own_eV: Array, stated_eV: Array) -> float:
-        """Difference of two energies, in units of what is allowed."""
+        """Return the rms difference of two energy series over its tolerance; up to 1 is a match."""
         rounding_eV = self.rounding_eV + _rounding_eV(stated_eV, self.kT_eV)
         if self.is_shifted:  # it is 0 at the first step
             own_eV, stated_eV = own_eV[1:], stated_eV[1:]
@@ -317,11 +345,12 @@ class _Report(NamedTuple):
         return rms(own_eV - stated_eV) / allowed_eV
 
     def _misfit_of_changes(self, own_eV: Array, stated_eV: Array) -> float:
-        """The same for the changes from frame to frame, in which c(t) is small and has one sign."""
+        """Return the misfit of frame-to-frame changes, in which c(t) is small and has one sign."""
         own_changes_eV, changes_eV = np.diff(own_eV[1:]), np.diff(stated_eV[1:])
         if len(changes_eV) < 10 or not (own_changes_eV.any() and changes_eV.any()):
             return np.inf
-        size_eV, rest_eV = min(rms(own_changes_eV), rms(changes_eV)), own_changes_eV - changes_eV
+        size_eV = min(rms(own_changes_eV), rms(changes_eV))
+        rest_eV = own_changes_eV - changes_eV
         misfit = rms(rest_eV) / (_NEXT_STEP * size_eV)
         if self.is_shifted:
             return misfit
@@ -331,27 +360,31 @@ class _Report(NamedTuple):
         return max(misfit, backwards_eV / allowed_eV)
 
 
-def _report(run: Run, bias: Bias) -> _Report | None:
-    """The column of a bias; None if the run lacks it."""
+def _report(run: Run, bias: Bias) -> _ReportedBias | None:
+    """Read the energy of a bias from its column in the run; None if the run lacks it."""
     column = run.table.get(bias.column)
     unit_eV = column and energy_unit_eV(column.unit)
     if not column or not unit_eV:
         return None
-    energy_eV, name = column.values * unit_eV, f"the column {bias.column} of {run.table.path}"
+    energy_eV = column.values * unit_eV
+    name = f"the column {bias.column} of {run.table.path}"
     rounding_eV = _rounding_eV(energy_eV, run.kT_eV)
-    return _Report(name, energy_eV, rounding_eV, run.kT_eV, _is_shifted(bias))
+    return _ReportedBias(name, energy_eV, rounding_eV, run.kT_eV, _is_shifted(bias))
 
 
-def _rest_of_energy(run: Run, bias: Bias) -> _Report | None:
-    """The part of LAMMPS's potential energy that no style explains, if one bias is in it."""
+def _infer_bias_from_energy(run: Run, bias: Bias) -> _ReportedBias | None:
+    """Infer the energy of a bias as LAMMPS's PotEng − E_pair − E_mol; None if that is ambiguous."""
     names = [name for name in ("PotEng", "E_pair", "E_mol") if run.table.has(name)]
     held = [other for other in run.biases if other.in_energies and other.column]
     if names[:2] != ["PotEng", "E_pair"] or held != [bias]:
         return None
     total_eV, *parts_eV = map(run.table.energy_eV, names)
     rounding_eV = 2 * _rounding_eV(total_eV, run.kT_eV)
-    name, rest_eV = f"{' − '.join(names)} of {run.table.path}", total_eV - sum(parts_eV)
-    return _Report(name, rest_eV, rounding_eV, run.kT_eV, _is_shifted(bias), "E_mol" not in names)
+    name = f"{' − '.join(names)} of {run.table.path}"
+    rest_eV = total_eV - sum(parts_eV)
+    return _ReportedBias(
+        name, rest_eV, rounding_eV, run.kT_eV, _is_shifted(bias), "E_mol" not in names
+    )
 
 
 def _is_shifted(bias: Bias) -> bool:
@@ -359,13 +392,13 @@ def _is_shifted(bias: Bias) -> bool:
 
 
 def _fluctuation_eV(energy_eV: Array) -> float:
-    """Standard deviation of an energy without its slow growth."""
+    """Estimate the standard deviation of an energy without its slow growth."""
     lag = max(1, len(energy_eV) // 20)
     return rms(energy_eV[lag:] - energy_eV[:-lag]) / 2**0.5 if len(energy_eV) > 1 else 0.0
 
 
 def _rounding_eV(energy_eV: Array, kT_eV: float) -> float:
-    """Upper bound of the last digit with which an energy was printed: its smallest gap."""
+    """Estimate the last printed digit of an energy from the smallest gap between its values."""
     gaps_eV = np.diff(np.unique(energy_eV))
     return min(float(gaps_eV.min()), 0.5 * kT_eV) if len(gaps_eV) > 2 else 0.0
 
@@ -373,7 +406,7 @@ def _rounding_eV(energy_eV: Array, kT_eV: float) -> float:
 # --------------------------------------------------------------------------------------------------
 # The unit of a bias, from the files of its run or else from the option --bias-unit.
 
-_SAME = 1e-4  # relative difference of two statements of one unit
+_UNIT_TOLERANCE = 1e-4  # relative difference of two statements of one unit
 
 
 def find_inputs(run: Run, labels: Collection[str]) -> list[PlumedFacts]:
@@ -390,14 +423,19 @@ def find_inputs(run: Run, labels: Collection[str]) -> list[PlumedFacts]:
 
 
 def choose_energy_eV(inputs: Sequence[PlumedFacts], given: str, bias: str) -> float:
-    """Return the unit of energy of some inputs, or else the `given` one.
+    """Return the energy unit of a bias in eV, from --bias-unit or from its PLUMED inputs.
 
-    `bias` is the value of --bias. Raises `QuorumError` if the two differ, or if there is neither.
+    Args:
+        given: The energy unit in --bias-unit, such as "kj/mol", or "".
+        bias: The value of --bias, for messages.
+
+    Raises:
+        QuorumError: the two units differ, or neither is known.
     """
     units = {facts.energy_eV for facts in inputs}
     own_eV = units.pop() if len(units) == 1 else None
     given_eV = energy_unit_eV(given)
-    if given_eV and own_eV and not isclose(given_eV, own_eV, rel_tol=_SAME):
+    if given_eV and own_eV and not isclose(given_eV, own_eV, rel_tol=_UNIT_TOLERANCE):
         raise QuorumError(
             f"--bias-unit: got {given}, but the UNITS of {inputs[0].file} make it "
             f"{inputs[0].energy_unit}; leave it out, or put back the input of this run"
@@ -411,10 +449,13 @@ def choose_energy_eV(inputs: Sequence[PlumedFacts], given: str, bias: str) -> fl
 
 
 def choose_time_fs(inputs: Sequence[PlumedFacts], given_fs: float | None) -> float | None:
-    """Return the unit of time of some inputs, or else the given one; it must not differ."""
+    """Return the time unit of PLUMED inputs in fs, or else `given_fs`, that of --bias-unit.
+
+    Raises `QuorumError` if both are known and differ.
+    """
     units = {facts.time_fs for facts in inputs}
     own_fs = units.pop() if len(units) == 1 else None
-    if given_fs and own_fs and not isclose(given_fs, own_fs, rel_tol=_SAME):
+    if given_fs and own_fs and not isclose(given_fs, own_fs, rel_tol=_UNIT_TOLERANCE):
         raise QuorumError(
             f"--bias-unit: got a time of {given_fs:g} fs, but the UNITS of {inputs[0].file} make "
             f"it {inputs[0].time_unit}; leave it out, or put back the input of this run"
@@ -423,7 +464,10 @@ def choose_time_fs(inputs: Sequence[PlumedFacts], given_fs: float | None) -> flo
 
 
 def choose_column_eV(run: Run, column: Column, given: str) -> float:
-    """Return the unit of a run's column that holds a bias; raises as `choose_energy_eV`."""
+    """Return the unit in eV of a run's column that holds a bias.
+
+    `given` and the errors are as in `choose_energy_eV`.
+    """
     if column.unit:
         own_eV = energy_unit_eV(column.unit)
         if given and energy_unit_eV(given) != own_eV:

@@ -24,20 +24,25 @@ from .run import Run
 # killed runs and changes of the stride leave a few gaps, or lose a small part of the steps
 _MOST_GAPS = 4
 _MOST_LOST = 0.02
-_FEWEST_ROWS = 20  # that are compared with those of the run
-_MOST_UNEXPLAINED = 0.5  # of the changes of a column; 0 for the same steps, and 1 for others
+_FEWEST_ROWS = 20  # for a comparison with the rows of the run
+_MOST_UNEXPLAINED = 0.5  # fraction of a column's changes; 0 for the same steps, 1 for others
 _MOST_LATE_KT = 1.0  # by which a bias may differ from that of the next step on average
 _LATE = (
     "has the steps after those of the run, as PRINT in i-PI is one step late; run with STRIDE=1 in "
     "PRINT"
 )
-_BIAS = ("bias", "rbias")
-_OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
-_NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
+_BIAS_COMPONENTS = ("bias", "rbias")
+_OPES_COMPONENTS = ("zed", "neff", "nker")  # components that only OPES has
+_OTHER_COMPONENTS = (*_OPES_COMPONENTS, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
 
 def last_rows(path: PathLike) -> tuple[Table, str]:
-    """The last row of each time, and a sentence if the others may be of other walkers or runs."""
+    """Read a COLVAR file, keeping only the later rows where a restart has repeated times.
+
+    Returns:
+        The table, and an error message if the repeated times suggest that the file mixes several
+        walkers or runs. Otherwise the message is "".
+    """
     comments, values = tables.read_rows(path, "PLUMED")
     headers = [text.split()[2:] for text in comments if text.split()[:2] == ["#!", "FIELDS"]]
     names = headers[0] if headers else []
@@ -56,7 +61,7 @@ def last_rows(path: PathLike) -> tuple[Table, str]:
 
 
 def _mixture(path: PathLike, time: Array, rows: Array) -> str:
-    """A sentence if times are repeated in a way that no restart explains."""
+    """Return an error message if times repeat in a way that no restart explains, or else ""."""
     cure = "as for several walkers or runs; give each run with its own file"
     # a restart repeats a time once, and rows that are sorted by time repeat nearly all
     differs = (np.diff(time) == 0) & (rows[1:] != rows[:-1]).any(axis=1)
@@ -69,7 +74,7 @@ def _mixture(path: PathLike, time: Array, rows: Array) -> str:
 
 
 def read_time_fs(time_unit: str) -> float:
-    """Return a unit of time as PLUMED or i-PI spells it; raises `QuorumError` for another."""
+    """Return the size in fs of a time unit of PLUMED or i-PI; raises `QuorumError` if unknown."""
     unit = time_unit.lower()
     unit_fs = TIMES_FS.get(unit) or ipi_unit("time", unit)
     if unit_fs is None:
@@ -80,7 +85,15 @@ def read_time_fs(time_unit: str) -> float:
 def common_rows(
     table: Table, steps: Integers, timestep_fs: float, unit_fs: float
 ) -> list[NDArray[np.intp]]:
-    """Indices of the steps that a COLVAR file has, and of its rows at these."""
+    """Match the rows of a COLVAR file to the `steps` (n,) of a run.
+
+    Args:
+        timestep_fs: Time by which PLUMED's clock advances in one step.
+        unit_fs: Unit of the column "time".
+
+    Returns:
+        Indices into `steps`, and the indices of the rows of `table` at the same steps.
+    """
     advice = "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
     clock = convert_times(table.path, table.column("time").values * unit_fs, timestep_fs, advice)
     _refuse_chosen_rows(table.path, clock)
@@ -101,7 +114,7 @@ def _refuse_chosen_rows(path: str, steps: Integers) -> None:
 
 
 def own_timestep_fs(run: Run) -> float | None:
-    """Time by which PLUMED's clock advances in one step of a run; None if it is not known."""
+    """Return the time by which PLUMED's clock advances in one step; None if it is not known."""
     if _is_of_i_pi(run):
         return 1e3  # i-PI counts every step as 1 ps
     return next((bias.clock_fs for bias in run.biases if bias.clock_fs), run.timestep_fs)
@@ -120,9 +133,17 @@ def stated_bias(
     unit_eV: float,
     opes: Collection[str],
 ) -> tuple[Run, StatedBias]:
-    """The frames of a run that a COLVAR file has, and all that the file says of their bias.
+    """Read a bias from a COLVAR file, for those frames of a run that the file has.
 
-    `opes` are labels that are known to be of OPES.
+    Args:
+        names: Columns whose sum is the bias, separated by commas: "metad.rbias,wall.bias".
+        timestep_fs: Time by which PLUMED's clock advances in one step.
+        unit_fs: Unit of time in the file.
+        unit_eV: Unit of energy in the file.
+        opes: Labels of the actions that are known to be OPES.
+
+    Returns:
+        The run cut down to these frames, and the bias in each of them.
     """
     table, mixture = last_rows(path)
     is_late = _is_late(run, table, timestep_fs / unit_fs) and run.table.has(ENSEMBLE_BIAS)
@@ -131,13 +152,15 @@ def stated_bias(
     else:
         frames, rows = pair_with_run(run, table, timestep_fs, unit_fs)
     has_all_steps = np.array_equal(np.diff(rows), np.diff(run.steps[frames]))
-    whole, table = table, table.take(rows)
+    whole = table
+    table = table.take(rows)
     present = [parts(column.name) for column in table.columns]
-    opes = {*opes, *(label for label, component in present if component in _OF_OPES)}
+    opes = {*opes, *(label for label, component in present if component in _OPES_COMPONENTS)}
     named = [parts(name) for name in names.split(",")]
     labels = [label for label, _ in named]  # "" for a sum by COMBINE
     biases = [
-        x if x and component in _BIAS else f"{x}.{component}".strip(".") for x, component in named
+        x if x and component in _BIAS_COMPONENTS else f"{x}.{component}".strip(".")
+        for x, component in named
     ]
     if twice := [bias for bias in biases if biases.count(bias) > 1]:
         raise QuorumError(f"--bias {path}:{names}: has {twice[0]} twice; give it once")
@@ -145,7 +168,7 @@ def stated_bias(
     normalised = [x for x, w, a in zip(labels, weighting, acted, strict=True) if w is not a]
 
     unnamed = []
-    for label, component in dict(x for x in present if x[0] and x[1] in _BIAS).items():
+    for label, component in dict(x for x in present if x[0] and x[1] in _BIAS_COMPONENTS).items():
         other_weighting, other = _energies(table, label, component, ())
         if {label, ""}.isdisjoint(labels) and other_weighting.any():
             name = f"{label}.{component}"
@@ -203,7 +226,14 @@ def _take_own_bias(run: Run, late: StatedBias) -> StatedBias:
 def pair_with_run(
     run: Run, table: Table, timestep_fs: float, unit_fs: float
 ) -> list[NDArray[np.intp]]:
-    """Return the rows of a run and of its COLVAR at the same steps, if the numbers confirm them."""
+    """Match the rows of a COLVAR `table` to a run, with the arguments of `common_rows`.
+
+    Returns:
+        Indices of the frames of the run, and of the rows of the table at the same steps.
+
+    Raises:
+        QuorumError: the file is one step late, or its volume or energy does not follow the run's.
+    """
     if _is_late(run, table, timestep_fs / unit_fs):
         raise QuorumError(f"{table.path}: {_LATE}")
     frames, rows = common_rows(table, run.steps, timestep_fs, unit_fs)
@@ -247,7 +277,7 @@ def _is_late(run: Run, table: Table, timestep: float) -> bool:
 
 
 def parts(name: str) -> tuple[str, str]:
-    """Label and component of a column; the label is "" if the name has no dot."""
+    """Split a column name "LABEL.COMPONENT" in two; the label is "" if the name has no dot."""
     label, _, component = name.rpartition(".")
     return label, component
 
@@ -255,15 +285,15 @@ def parts(name: str) -> tuple[str, str]:
 def _energies(
     table: Table, label: str, component: str, opes: Collection[str]
 ) -> tuple[Array, Array | None]:
-    """The energy for the weights and the one that acted, for a column LABEL.COMPONENT.
+    """Return the bias for the weights and the bias that acted, for a column LABEL.COMPONENT.
 
     They are one array for a static bias. The second is None if the file has rbias alone.
     """
     name = f"{label}.{component}" if label else component
-    if (label and component in _NO_BIAS) or (label in opes and component == "rbias"):
+    if (label and component in _OTHER_COMPONENTS) or (label in opes and component == "rbias"):
         raise QuorumError(f"{table.path}: {name} is not the energy of a bias; give {label}.bias")
     bias, rbias, rct = (table.get(f"{label}.{x}") for x in ("bias", "rbias", "rct"))
-    if component in _BIAS and rbias and bias:
+    if component in _BIAS_COMPONENTS and rbias and bias:
         return rbias.values, bias.values
     if component == "rbias" and rbias:
         return rbias.values, rbias.values + rct.values if rct else None

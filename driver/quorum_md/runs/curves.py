@@ -33,15 +33,18 @@ class Scanned:
     unit: str
 
     def of(self, run: Run) -> float:
-        """Its value in a run."""
+        """Return the temperature in K or the pressure in GPa of a run, whichever is scanned."""
         return run.temperature_K if self is TEMPERATURE else float(run.pressure_GPa or 0.0)
 
     def state(self, x: float, run: Run) -> tuple[float, float | None]:
-        """Temperature in K and pressure in bar where it is x, and the other is that of a run."""
+        """Return the temperature in K and the pressure in bar at the scanned value `x` (K or GPa).
+
+        The variable that is not scanned is taken from `run`.
+        """
         return (x, run.pressure_bar) if self is TEMPERATURE else (run.temperature_K, x / BAR_GPA)
 
     def conjugate(self, run: Run) -> Array:
-        """(n,) the enthalpy in eV or minus the volume in Å³, which rise with this variable."""
+        """Return what rises with this variable, (n,): enthalpy in eV, or minus volume in Å³."""
         if self is PRESSURE:
             return -volumes_A3(run)
         driving_eV = ensemble.reference_energies(run.energies_eV, run.reference)
@@ -107,7 +110,8 @@ class PooledCurve:
         """(n,) volumes less a constant; zeros at constant volume."""
         if self.frames.pressure_bar is None:
             return np.zeros(len(self.frames.steps))
-        return (volumes := volumes_A3(self.frames)) - volumes[0]
+        volumes = volumes_A3(self.frames)
+        return volumes - volumes[0]
 
     @cached_property
     def values(self) -> tuple[Array, Array]:
@@ -125,7 +129,12 @@ class PooledCurve:
         return np.asarray(mean + variant.share * (member - member[0] - mean))
 
     def weights(self, x: float, variant: Variant = MEAN) -> Array:
-        """(n,) weights of the frames at a temperature or pressure; their sum is 1."""
+        """Compute the weights (n,) of the frames at one point of the curve; their sum is 1.
+
+        Args:
+            x: Temperature in K or pressure in GPa, whichever is scanned.
+            variant: The committee's mean, or the mean moved towards one member.
+        """
 
         def reduced(energy_eV: Array, x: float) -> Array:
             kelvin, pressure_bar = self.scanned.state(x, self.frames)
@@ -142,21 +151,27 @@ class PooledCurve:
         return np.asarray(weights / weights.sum())
 
     def at(self, x: float, variant: Variant = MEAN) -> tuple[float, Array]:
-        """The average at a temperature or pressure, and (n,) what each frame adds to its noise."""
+        """Average the observable at one point of the curve; the arguments are as in `weights`.
+
+        Returns:
+            The average, and each frame's contribution (n,) to its noise, as `variance` takes it.
+        """
         weights = self.weights(x, variant)
-        values = self._in_frames(x, variant, weights)
+        values = self._compute_frame_values(x, variant, weights)
         deviations = values - values[0]
         change = float(weights @ deviations)
         return float(values[0]) + change, weights * (deviations - change)
 
-    def _in_frames(self, x: float, variant: Variant, weights: Array) -> Array:
-        """(n,) values whose average with these weights is the observable."""
+    def _compute_frame_values(self, x: float, variant: Variant, weights: Array) -> Array:
+        """Return per-frame values (n,) whose average with these weights is the observable."""
         fluctuation = self.frames.fluctuation(self.observable.name)
         if fluctuation is None:
-            return _towards(*self.values, self.observable.committee, variant)
+            return _move_towards_member(*self.values, self.observable.committee, variant)
         columns = [*self.frames.table.columns]
         for k, column in self._columns_of_members.items():
-            values = _towards(column.values, column.values.mean(axis=1), column.committee, variant)
+            values = _move_towards_member(
+                column.values, column.values.mean(axis=1), column.committee, variant
+            )
             columns[k] = replace(column, values=values[:, None])
         kelvin, pressure_bar = self.scanned.state(x, self.frames)
         alone = replace(
@@ -172,9 +187,12 @@ class PooledCurve:
         return values_of_one(response, weights)[:, self.part]
 
     def variance(self, influences: Array) -> Variance:
-        """(m,) squared errors of estimates, from what each frame adds to them (n, m).
+        """Estimate the squared sampling errors (m,) of m estimates.
 
-        They hold the correlation along runs and replicas, and the noise of MBAR's free energies.
+        They include the correlation along runs and replicas, and the noise of MBAR's free energies.
+
+        Args:
+            influences: Each frame's contribution to the noise of each estimate, shape (n, m).
         """
         n_frames = len(influences)
         run = ensemble.ensemble(np.zeros((n_frames, 1)), self.frames.kT_eV, "mean", self.pool)
@@ -187,15 +205,20 @@ class PooledCurve:
 
     @cached_property
     def order(self) -> Array:
-        """(n,) the quantity that tells the two sides of a transition apart: the observable, or, if
-        that follows from fluctuations, the enthalpy or the volume."""
+        """The order parameter (n,) that tells the two sides of a transition apart.
+
+        It is the observable or, if that follows from fluctuations, the enthalpy or minus the
+        volume.
+        """
         if self.frames.fluctuation(self.observable.name) is None:
             return self.values[1]
         return self.scanned.conjugate(self.frames)
 
 
-def _towards(members: Array, mean: Array, committee: str | None, variant: Variant) -> Array:
-    """The mean (n, …) of members (n, K, …), moved towards the one that a variant names."""
+def _move_towards_member(
+    members: Array, mean: Array, committee: str | None, variant: Variant
+) -> Array:
+    """Move the mean (n, …) of members (n, K, …) towards the member that a variant names."""
     if not variant.share or committee != ("independent" if variant.is_own else "paired"):
         return mean
     return np.asarray(mean + variant.share * (members[:, variant.member % members.shape[1]] - mean))

@@ -21,17 +21,17 @@ from ..units import BAR_GPA, EV_A3_BAR, thermal_energy_eV
 from .run import Run, volumes_A3
 
 State = tuple[float, float]  # temperature in K, and pressure in bar or 0
-LEAST_LINK = 0.01  # overlap of two runs; see tests/benchmarks/pools.py
-_ROUNDING = 1e-3  # of a state that is typed, as a fraction of the range of all states
+LEAST_LINK = 0.01  # least overlap that links two runs; see tests/benchmarks/pools.py
+_ROUNDING = 1e-3  # error of a target that the user types, over the range of all states
 
 
 def state_of(run: Run) -> State:
-    """The temperature and the pressure of a run."""
+    """Return the temperature in K and the pressure in bar of a run (0 without a pressure)."""
     return run.temperature_K, run.pressure_bar or 0.0
 
 
 def state_in_words(*runs: Run) -> str:
-    """The state of a run, or the range of several, as "300 to 350 K and 1 GPa"."""
+    """Describe the state of a run, or the range of several, as "300 to 350 K and 1 GPa"."""
 
     def span(values: Sequence[float]) -> str:
         return " to ".join(dict.fromkeys(f"{x:g}" for x in (min(values), max(values))))
@@ -78,7 +78,7 @@ class OverlapGraph:
         ]
 
     def _pairs_by_distance(self) -> list[tuple[int, int]]:
-        """All pairs of runs, those with the fewest temperatures and pressures between first."""
+        """List all pairs of runs, first those with the fewest sampled states between them."""
         ranks = np.transpose([np.unique(x, return_inverse=True)[1] for x in self._states.T])
         distances = np.abs(ranks[:, None] - ranks).sum(axis=2)
         order = sorted(range(len(ranks)), key=lambda k: state_of(self._runs[k]))
@@ -95,7 +95,11 @@ class OverlapGraph:
         return bool((low == high).all() or not is_between.any())
 
     def reduced_differences(self, a: int, b: int) -> list[Array]:
-        """(U + bias + PV)/kT in the state of run a minus that of b, for the frames of each run."""
+        """Compute (U + bias + PV)/kT in the state of run `a` minus that in the state of run `b`.
+
+        Returns:
+            Two arrays, for the frames of run `a` and for those of run `b`.
+        """
 
         def reduced(k: int, state: Array) -> Array:
             work_eV = state[1] / EV_A3_BAR * self._volumes_A3[k]
@@ -104,7 +108,7 @@ class OverlapGraph:
         return [reduced(k, self._states[a]) - reduced(k, self._states[b]) for k in (a, b)]
 
     def overlap(self, a: int, b: int) -> bool:
-        """True if two runs overlap in their `reduced_differences`, energies and volumes.
+        """Return whether runs `a` and `b` overlap in `reduced_differences`, energy and volume.
 
         The first alone cannot tell phases apart at one state, or along a line of coexistence.
         """
@@ -113,7 +117,7 @@ class OverlapGraph:
         return all(overlap_of(*pair) >= LEAST_LINK for pair in quantities)
 
     def states_with_two_phases(self) -> list[Run]:
-        """A run of each state at which two runs do not overlap."""
+        """Return one run for each state at which two runs do not overlap."""
         found = {
             state_of(self._runs[a]): self._runs[a]
             for a, b in combinations(range(len(self._runs)), 2)
@@ -122,7 +126,11 @@ class OverlapGraph:
         return [*found.values()]
 
     def group_at(self, target: State) -> Group:
-        """The group whose states surround a target, or else the nearest; the first of equals."""
+        """Choose the group whose states surround `target` (K, bar), or else the nearest group.
+
+        The first group wins a tie. The result has a doubt if another group is equally near, or if
+        the target lies in the gap between two groups.
+        """
         ranges = np.ptp(self._states, axis=0)
         places = (self._states - target) / np.where(ranges > 0, ranges, np.inf)
         nearest = np.array([_nearest_in_hull(places[group]) for group in self.groups])
@@ -150,7 +158,7 @@ class OverlapGraph:
 
 
 def _nearest_in_hull(points: Array) -> Array:
-    """(2,) the point of the convex hull of points (n, 2) that is nearest to the origin."""
+    """Return the point (2,) of the convex hull of points (n, 2) that is nearest to the origin."""
     from scipy.optimize import nnls
 
     shares = nnls(np.vstack([points.T, np.ones(len(points))]), np.array([0.0, 0.0, 1.0]))[0]

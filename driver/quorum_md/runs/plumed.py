@@ -165,7 +165,10 @@ _BIASES = STATIC, GROWING, CONVERGING, MOVING
 
 
 def look_up(name: str) -> Entry:
-    """Return the row of an action. PLUMED has variants of many for each shape of argument."""
+    """Return the effect on sampling of the action with this name, or `UNKNOWN`.
+
+    Variants for a shape of argument, such as SUM_VECTOR, fall back on the plain name.
+    """
     return ACTIONS.get(name) or ACTIONS.get(
         re.sub(r"_(SCALAR|VECTOR|MATRIX|GRID)$", "", name), UNKNOWN
     )
@@ -272,7 +275,7 @@ def _list_printed(actions: Sequence[Action], folder: Path) -> set[str]:
 
 
 def read_number(action: Action, keyword: str, default: float) -> float:
-    """Return the value of a keyword; `default` if it is missing or is no plain number."""
+    """Return the number of an action's keyword; `default` if it is missing or no plain number."""
     try:
         value = float(action.keywords.get(keyword, default))
     except ValueError:
@@ -281,7 +284,12 @@ def read_number(action: Action, keyword: str, default: float) -> float:
 
 
 def is_frozen(action: Action, others: Sequence[Action], last_step: float = _NEVER - 1) -> bool:
-    """Return whether a bias that could grow gets no further hills or optimisation."""
+    """Return whether a bias that could grow gets no further hills or optimisation.
+
+    Args:
+        others: The actions of the same input, among which an optimiser of VES is sought.
+        last_step: Last step of the run. A longer PACE deposits no hill.
+    """
     if action.name == "VES_LINEAR_EXPANSION":
         return not any(x.name.startswith("OPT_") and x.name != "OPT_DUMMY" for x in others)
     return not read_number(action, "HEIGHT", 1) or read_number(action, "PACE", 0) > last_step
@@ -324,13 +332,12 @@ def _identify(action: Action, others: Sequence[Action], folder: Path) -> tuple[o
     """Return what determines the effect of an action. A file counts by its content."""
     grows = look_up(action.name) in (GROWING, CONVERGING, MOVING) and not is_frozen(action, others)
     grows = grows or action.name.startswith("OPT_")
-    keywords = {
-        key: sha256_of(folder / value)
-        if os.path.isfile(folder / value) and _is_file(key)
-        else value
-        for key, value in action.keywords.items()
-        if not (_OUTPUT.fullmatch(key) or (grows and _MEMORY.fullmatch(key)))
-    }
+    keywords = {}
+    for key, value in action.keywords.items():
+        if _OUTPUT.fullmatch(key) or (grows and _MEMORY.fullmatch(key)):
+            continue
+        names_file = os.path.isfile(folder / value) and _is_file(key)
+        keywords[key] = sha256_of(folder / value) if names_file else value
     return action.label, action.name, sorted(keywords.items())
 
 

@@ -28,8 +28,8 @@ from .relaxation import Relaxation, of_pool, of_states
 from .run import Run, exchanges_of_runs, positive_temperature, volumes_A3
 from .windows import are_windows, describe_obstacle, weigh_windows
 
-_CARRIES = 0.5  # least weight of a state that decides about a pool, over that of the heaviest
-_OTHER_UNIT = 100.0  # a pressure that is so many times that of the runs was probably meant in bar
+_MIN_RELATIVE_WEIGHT = 0.5  # a state counts from this fraction of the largest weight of any state
+_WRONG_UNIT_RATIO = 100.0  # a target this many times the runs' pressure was probably in bar
 
 
 def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
@@ -37,8 +37,11 @@ def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
 
     A bias that changes with time makes all averages doubtful.
 
+    Args:
+        stated: The bias energy of each frame, from a COLVAR file or from a column of the run.
+
     Returns:
-        The weighted run, and the bias with what the run adds to it.
+        The weighted run, and the bias, completed with c(t) if the run's own energy reveals it.
 
     Raises:
         QuorumError: for weighted frames, a bias of another length, one that contradicts the run's
@@ -76,7 +79,7 @@ def interleaved(runs: Sequence[Run]) -> Run:
     """Merge frames that several replicas sampled in one state, in the order of their steps."""
     if len(runs) == 1:
         return runs[0]
-    joined = _joined(runs)
+    joined = _concatenate_runs(runs)
     return joined.part(np.argsort(joined.steps, kind="stable"))
 
 
@@ -99,7 +102,7 @@ def pooled(
 def _target(
     first: Run, temperature_K: float | None, pressure_bar: float | None
 ) -> tuple[float, float | None]:
-    """The wanted temperature in K and pressure in bar; by default those of the first run."""
+    """Return the target temperature in K and pressure in bar, by default of the first run."""
     target_K = first.temperature_K if temperature_K is None else positive_temperature(temperature_K)
     if pressure_bar is None:
         return target_K, first.pressure_bar
@@ -110,7 +113,10 @@ def _target(
 def choose_group(
     runs: Sequence[Run], temperature_K: float | None, pressure_bar: float | None
 ) -> Group:
-    """Choose the runs that `pooled` uses at a state."""
+    """Choose the group of mutually overlapping runs that `pooled` uses at a target state.
+
+    A temperature or pressure of None stands for that of the first run.
+    """
     if len({*map(state_of, runs)}) == 1:  # such as arrangements of an alloy, which weigh the same
         return Group(range(len(runs)))
     if are_windows(runs) and runs[0].bias_eV is not None:  # `_pool_all` tests their overlaps
@@ -123,7 +129,11 @@ def choose_group(
 def pool_group(
     runs: Sequence[Run], group: Group, temperature_K: float | None, pressure_bar: float | None
 ) -> Run:
-    """Pool a group among some runs, with its notes and doubts."""
+    """Pool the runs that `choose_group` has selected, and add the group's notes and doubts.
+
+    The frames are reweighted to the given temperature and pressure; None stands for the value of
+    `runs[0]`.
+    """
     frames = _pool_all(
         [runs[k] for k in group.numbers], *_target(runs[0], temperature_K, pressure_bar)
     )
@@ -144,12 +154,13 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     runs = [runs[k] for k in pooled_order(runs)]
     states = sorted({state_of(run) for run in runs})
     lengths = [len(run.steps) for run in runs]
-    driving, constant_volume = _driving(runs), first.pressure_bar is None
+    driving_eV = _join_driving_eV(runs)
+    constant_volume = first.pressure_bar is None
     volume = np.zeros(1) if constant_volume else np.concatenate([volumes_A3(run) for run in runs])
     biases = [run.bias_eV for run in runs if run.bias_eV is not None and len(runs) > 1]
 
     def enthalpy(pressure_bar: float) -> Array:
-        return driving + pressure_bar / EV_A3_BAR * volume
+        return driving_eV + pressure_bar / EV_A3_BAR * volume
 
     doubts = [doubt for run in runs for doubt in run.doubts]
     starts = np.cumsum(lengths)[:-1]
@@ -183,20 +194,20 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
         weights,
         exchanges=exchanges_of_runs(runs),
         changes_state=first.weights is None,
-        advice=_advice_on_weights(runs, target, target_bar) or weights.advice,
+        advice=_advise_on_weights(runs, target, target_bar) or weights.advice,
     )
     n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
     temperatures = ", ".join(dict.fromkeys(f"{state[0]:g}" for state in states))
     note = f"{len(runs)} run(s) at {temperatures} K give {n_effective:.0f} frames at {target:g} K"
     note += "" if constant_volume else f" and {target_bar:g} bar"
     notes = [f"{run.table.path}: {text}" for run in runs for text in run.notes]
-    joined = _joined([_with_named_departures(run) for run in runs])
+    joined = _concatenate_runs([_with_named_departures(run) for run in runs])
     names = dict.fromkeys(column.name for run in runs for column in run.table.columns)
     if lost := [name for name in names if not joined.table.has(name)]:
         notes.append(f"left out: {', '.join(lost)} (not in all runs, or in other units)")
     return replace(
         joined,
-        relaxation=_relaxation_of(runs, [x.sum() for x in np.split(weights.values, starts)]),
+        relaxation=_pool_relaxations(runs, [x.sum() for x in np.split(weights.values, starts)]),
         temperature_K=target,
         reference_name=first.roles.driving if are_windows(runs) else first.reference_name,
         pressure_bar=target_bar,
@@ -208,7 +219,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
 
 
 def _check_links(runs: Sequence[Run]) -> Iterator[Reason]:
-    """Find reasons against overlapping runs that differ by more, or less, than their states do."""
+    """Yield a reason for linked runs whose difference disagrees with their fluctuations."""
     graph = OverlapGraph(runs)
     for a, b in graph.links:
         if state_of(runs[a]) == state_of(runs[b]):
@@ -227,8 +238,8 @@ def _check_links(runs: Sequence[Run]) -> Iterator[Reason]:
             yield doubt
 
 
-def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation | None:
-    """The relaxation of the states that carry the weight, from the weight of each run."""
+def _pool_relaxations(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation | None:
+    """Return the relaxation of the states that dominate a pool, given the weight of each run."""
     totals = dict.fromkeys(map(state_of, runs), 0.0)
     for run, weight in zip(runs, weights, strict=True):
         totals[state_of(run)] += weight
@@ -236,15 +247,15 @@ def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation 
     states = []
     for (kelvin, bar), weight in totals.items():
         parts = [x.relaxation for x in runs if x.relaxation and state_of(x) == (kelvin, bar)]
-        if parts and weight >= _CARRIES * max(totals.values()):
+        if parts and weight >= _MIN_RELATIVE_WEIGHT * max(totals.values()):
             words = [f"{kelvin:g} K"] if len(kelvins) > 1 else []
             words += [f"{bar * BAR_GPA:g} GPa"] if len(bars) > 1 else []
             states.append((weight, replace(of_pool(parts), where=" and ".join(words))))
     return of_states(states)
 
 
-def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float | None) -> str:
-    """Advice for weights that leave too few frames at a state; "" if all runs are at it."""
+def _advise_on_weights(runs: Sequence[Run], target_K: float, target_bar: float | None) -> str:
+    """Return the advice for too few effective frames; "" if all runs are at the target state."""
     kelvins, bars = {state_of(run)[0] for run in runs}, {state_of(run)[1] for run in runs}
 
     def span(values: set[float], factor: float, unit: str) -> str:
@@ -256,7 +267,7 @@ def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float |
         closer.append(f"a closer temperature (the runs have {span(kelvins, 1, 'K')})")
     if target_bar is not None and bars != {target_bar}:
         closer.append(f"a closer pressure (the runs have {span(bars, BAR_GPA, 'GPa')})")
-        if abs(target_bar) > _OTHER_UNIT * max(map(abs, bars)):
+        if abs(target_bar) > _WRONG_UNIT_RATIO * max(map(abs, bars)):
             number = f"{target_bar * BAR_GPA:g}"
             hint = f"; --at-pressure {number} is in GPa, unlike {number}bar"
     if not closer:
@@ -266,7 +277,11 @@ def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float |
 
 
 def check_pool(runs: Sequence[Run], one_temperature: bool) -> None:
-    """Raise `QuorumError` unless the runs are of one system, and can be pooled."""
+    """Raise `QuorumError` unless the runs are of one system, and can be pooled.
+
+    Args:
+        one_temperature: True if all runs are at the target temperature already.
+    """
     check_models(runs)
     # energies also tell the phases at several pressures apart
     needs_energy = not one_temperature or len({*map(state_of, runs)}) > 1
@@ -288,7 +303,7 @@ def check_pressure(run: Run) -> None:
 
 
 def _with_named_departures(run: Run) -> Run:
-    """A run whose stretches outside the model's data say its temperature, among other runs."""
+    """Add the run's temperature to its extrapolation warnings, to identify them in a pool."""
     where = f", in the run at {run.temperature_K:g} K"
     return replace(
         run, departures=tuple(replace(x, finding=x.finding + where) for x in run.departures)
@@ -296,7 +311,7 @@ def _with_named_departures(run: Run) -> Run:
 
 
 def pooled_order(runs: Sequence[Run]) -> list[int]:
-    """Order of the runs in `pooled`: by temperature and pressure."""
+    """Return the indices of the runs in the order of `pooled`: by temperature, then pressure."""
     return sorted(range(len(runs)), key=lambda k: (state_of(runs[k]), k))
 
 
@@ -312,8 +327,13 @@ def check_models(runs: Sequence[Run]) -> None:
 
 
 def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -> str:
-    """The reason why a run cannot be pooled with the first; "" if there is none. Unless all runs
-    are in `one_state`, its frames must also allow reweighting to another temperature."""
+    """Explain why a run cannot be pooled with the first run; return "" if it can.
+
+    Args:
+        several: True if the pool has more than one run.
+        one_state: True if all runs are at the target temperature. Otherwise the frames must also
+            allow reweighting to another temperature.
+    """
     other = first.table.path
     n_members = [x.energies_eV.shape[1] for x in (run, first)]
     arrays = [isinstance(x.reference, np.ndarray) for x in (run, first)]
@@ -331,7 +351,10 @@ def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -
     if (is_window or is_state) and (obstacle := describe_obstacle(run, first)):
         return obstacle
     if not (is_equal or is_window):
-        return f"{_acting(run)} acted, but {_acting(first)} in {other}; average them one by one"
+        return (
+            f"{_describe_biases(run)} acted, but {_describe_biases(first)} in {other}; "
+            "average them one by one"
+        )
     if n_members[0] != n_members[1]:
         return f"has {n_members[0]} members, but {other} has {n_members[1]}; expected one committee"
     if (run.pressure_bar is None) != (first.pressure_bar is None):
@@ -362,17 +385,18 @@ def find_pooling_problem(run: Run, first: Run, several: bool, one_state: bool) -
     return ""
 
 
-def _acting(run: Run) -> str:
+def _describe_biases(run: Run) -> str:
+    """Name all biases that acted in a run, including removed ones, for a message."""
     biases = dict.fromkeys((*run.removed_biases, *run.biases))
     return ", ".join(f"{bias.name} {bias.definition}" for bias in biases) or "no bias"
 
 
-def _driving(runs: Sequence[Run]) -> Array:
-    """(n,) energies in eV of the potentials that drove the runs."""
+def _join_driving_eV(runs: Sequence[Run]) -> Array:
+    """Concatenate the energies (n,) of the potentials that drove the runs."""
     return np.concatenate([ensemble.reference_energies(x.energies_eV, x.reference) for x in runs])
 
 
-def _joined(runs: Sequence[Run]) -> Run:
+def _concatenate_runs(runs: Sequence[Run]) -> Run:
     """Concatenate the frames of several runs. All settings are those of the first."""
     first, columns = runs[0], []
     for column in first.table.columns:  # keep those that all runs have, in convertible units
@@ -398,7 +422,7 @@ def _joined(runs: Sequence[Run]) -> Run:
         table=table,
         steps=np.concatenate([run.steps for run in runs]),
         energies_eV=np.concatenate([run.energies_eV for run in runs]),
-        reference=references[0] if named and len(set(references)) == 1 else _driving(runs),
+        reference=references[0] if named and len(set(references)) == 1 else _join_driving_eV(runs),
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),

@@ -38,7 +38,7 @@ def are_windows(runs: Sequence[Run]) -> bool:
 
 
 def select_complete(run: Run) -> Run:
-    """Return the frames of a window that have their energy in all others, if there are some."""
+    """Keep the frames of a window whose energy is known in all windows, if at least two are."""
     column = run.table.get(ENERGY_IN_WINDOWS)
     frames = np.flatnonzero(~np.isnan(column.values).any(axis=1)) if column else np.arange(0)
     if not 1 < len(frames) < len(run.steps):
@@ -48,9 +48,10 @@ def select_complete(run: Run) -> Run:
 
 
 def describe_obstacle(run: Run, first: Run) -> str:
-    """Return why a state of an exchange cannot be pooled with another whose potential differs.
+    """Explain why `run`, a state of an exchange, cannot be pooled with the state `first`.
 
-    The text is empty for windows that are equal without their removed biases.
+    The two states differ in their potential. The text is empty if they are umbrella windows that
+    differ only in their removed biases, and so can be pooled.
     """
     difference = (
         f"was driven by {run.reference_name}, but {first.table.path} by {first.reference_name}"
@@ -74,9 +75,16 @@ def weigh_windows(
     target_K: float,
     target_bar: float | None,
 ) -> tuple[FrameWeights, list[Reason]]:
-    """Return the weights of the frames of windows at a state, and the reasons against them.
+    """Compute MBAR weights for the frames of umbrella windows, at an unbiased target state.
 
-    `enthalpy` gives that of all frames at a pressure in bar, without the removed biases.
+    Args:
+        runs: The windows, each with its bias removed.
+        enthalpy: Gives the unbiased enthalpy (n,) in eV of all frames at a pressure in bar.
+        target_bar: None at constant volume.
+
+    Returns:
+        The weights of the concatenated frames, and reasons if the windows do not overlap or do not
+        cover the unbiased distribution.
     """
     own_eV = np.concatenate([run.bias_eV for run in runs if run.bias_eV is not None])
     reduced = [
