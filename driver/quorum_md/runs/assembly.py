@@ -34,15 +34,17 @@ from .relaxation import (
 from .run import REPLICA, Run, volumes_A3
 from .swaps import UNCOUNTED
 
-_FEWEST_OF_BULK = 12  # atoms; fewer are a molecule or a cluster
+_MIN_BULK_ATOMS = 12  # atoms; fewer are a molecule or a cluster
 _KINETIC_OF_ALL = ("kinetic_md", "kinetic", "kinetic_energy")  # KinEng may be that of a group
 
 
 def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:
     """Finish reading a run: discard its first frames, and check its ensemble and temperature.
 
-    `returns` are steps at which the run comes back from another state. With `discard="auto"`, the
-    equilibration after each of them is discarded too.
+    Args:
+        discard: Frames to leave out at the start: "auto", a number, or a fraction below 1.
+        returns: Steps at which the run comes back from another state. With `discard="auto"`, the
+            equilibration after each of them is discarded too.
     """
     run = drop_copies(run)
     n_learning = 0
@@ -66,22 +68,25 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     run = check_ensemble(judge_changes(run, run.biases))
     run = replace(run, momenta=run.momenta or _find_momenta(run))
     volume_A3 = _volume_per_atom_A3(run)
-    is_open = Trait.OPEN_BOUNDARY in run.traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
+    is_open = Trait.OPEN_BOUNDARY in run.traits or 0 < (run.n_atoms or 0) < _MIN_BULK_ATOMS
     if reason := vapour(run.table.models, np.inf if is_open else volume_A3):
         run = replace(run, doubts=(*run.doubts, reason))
     if len(run.steps) < 2:
         return run
     may_be_glass = run.sampling.has_momenta and not (is_open or run.exchange)
-    spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
     relaxation = Relaxation(
-        len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
+        n_rows=len(run.steps),
+        n_steps=run.stride * len(run.steps),
+        n_discarded_steps=int(run.steps[0] - steps[0]),
+        has_transient=discard == "auto",
+        is_exchange=bool(run.exchange),
+        may_be_glass=may_be_glass,
     )
-    relaxation = replace(relaxation, may_be_glass=may_be_glass)
-    return replace(run, relaxation=_relaxation_of(run, relaxation))
+    return replace(run, relaxation=_add_slow_motions(run, relaxation))
 
 
 def _drop_learning(run: Run) -> tuple[Run, int]:
-    """Return a run without the rows in which its swaps learned their chains, and their number."""
+    """Drop the rows in which the swap moves still adapted; return the run and their number."""
     step = run.sampling.learned_at
     (rows,) = np.nonzero(run.steps >= step)
     if len(rows) == len(run.steps):
@@ -114,7 +119,7 @@ def _find_momenta(run: Run) -> Momenta | None:
 
 
 def _volume_per_atom_A3(run: Run) -> float:
-    """NaN if the run does not state it."""
+    """Return the mean volume per atom; NaN if the run does not state it."""
     column = run.table.get(run.roles.volume)
     if not (run.n_atoms and column and column.unit and ipi_unit("volume", column.unit)):
         return np.nan
@@ -122,7 +127,12 @@ def _volume_per_atom_A3(run: Run) -> float:
 
 
 def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
-    """Return an assembled run with the motions from mean square displacements that it lacks."""
+    """Judge the diffusion of an assembled run by mean square displacements from elsewhere.
+
+    Args:
+        displacements_A2: Time series of the mean square displacement, by element or group. Series
+            that are constant or not finite are ignored.
+    """
     usable = {name: x for name, x in displacements_A2.items() if 0 < np.ptp(x) < np.inf}
     if not (usable and run.relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
         return run
@@ -131,7 +141,11 @@ def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
 
 
 def _judge_motion(run: Run, name: str, displacements_A2: Array, volume_A3: float) -> Motion:
-    """Judge a column. From the sites, atoms are half as far in the square as from a hot frame."""
+    """Classify the motion that a series of mean square displacements shows.
+
+    A vibration measured from the lattice sites has half the mean square displacement of one
+    measured from a thermal frame, so its amplitude is doubled.
+    """
     motion = motion_of(name, displacements_A2, volume_A3)
     if Trait.DISPLACED_FROM_SITES in run.traits:
         return motion._replace(amplitude2=2 * motion.amplitude2)
@@ -139,14 +153,14 @@ def _judge_motion(run: Run, name: str, displacements_A2: Array, volume_A3: float
 
 
 def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
-    """Add motions, unless they are one column for several elements, of which a fast one flows."""
+    """Add the motions, unless one column covers a mixture and flows: it may hide a slow element."""
     is_mixture = run.traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
     hides_slow_atoms = is_mixture and [motion.state for motion in motions] == ["flows"]
     return relaxation if hides_slow_atoms else replace(relaxation, motions=motions)
 
 
-def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
-    """Add what the columns of a run show of its slow motions."""
+def _add_slow_motions(run: Run, relaxation: Relaxation) -> Relaxation:
+    """Complete a relaxation with the swaps, diffusion and slowest column of a run."""
     roles = run.roles
 
     def series(names: Sequence[str]) -> dict[str, Array]:
@@ -177,7 +191,7 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
         relaxation = _with_motions(relaxation, motions, run)
     if run.exchange:  # its columns jump between replicas, which its errors follow
         return relaxation
-    if not relaxation.shows_motion and (run.n_atoms or _FEWEST_OF_BULK) >= _FEWEST_OF_BULK:
+    if not relaxation.shows_motion and (run.n_atoms or _MIN_BULK_ATOMS) >= _MIN_BULK_ATOMS:
         recorded = judge_displacements(run.sampling.displacements, run.steps)
         relaxation = replace(relaxation, motions=recorded or relaxation.motions)
     names = run.part(slice(None, None, block_length(len(run.steps)))).names()
@@ -193,7 +207,7 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
 
 
 def _digests(run: Run) -> tuple[str, ...]:
-    """Marks that two results share if they are from the same run, or the same replica exchange.
+    """Compute hashes that results share if they are from the same run or replica exchange.
 
     A run is known by its last energies, which neither a copy nor a longer equilibration changes.
     """
@@ -204,7 +218,7 @@ def _digests(run: Run) -> tuple[str, ...]:
 
 
 def _without_early_departures(run: Run) -> Run:
-    """Keep the stretches outside the model's data that touch the frames, and note earlier ones."""
+    """Turn extrapolation warnings that ended before the averaged frames into a note."""
     early = [x for x in run.departures if len(run.steps) and x.end_step <= run.steps[0]]
     if not early:
         return run
@@ -216,19 +230,19 @@ def _without_early_departures(run: Run) -> Run:
 
 
 def count_transient_frames(run: Run) -> int:
-    """Number of frames in which the energy, the volume or the members' differences equilibrate.
+    """Count the first frames, in which energy, volume or the members' differences equilibrate.
 
     Without an energy, all columns that are known to depend on the state take its place.
     """
     if Trait.NO_ENERGY in run.traits:
         roles = run.roles
+        physical = roles.positions + roles.momenta + roles.forces + roles.with_members
+        ignored = roles.no_observable + roles.wandering + roles.accumulated
         series = [
             x.values
             for x in run.table.columns
-            if is_one_of(
-                x.name, roles.positions + roles.momenta + roles.forces + roles.with_members
-            )
-            and not is_one_of(x.name, roles.no_observable + roles.wandering + roles.accumulated)
+            if is_one_of(x.name, physical)
+            and not is_one_of(x.name, ignored)
             and x.values.ndim == 1
             and np.isfinite(x.values).all()
             and fluctuates(x)

@@ -36,7 +36,7 @@ class Observable(Restorable):
     doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
     details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
     sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
-    on_lattice: Callable[..., Reweighted] | None = None  # gives that the members of a lattice model
+    on_lattice: Callable[..., Reweighted] | None = None  # takes its members from a lattice model
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -84,6 +84,12 @@ def split_components(column: Column) -> list[Column]:
 
 
 def is_one_of(name: str, names: tuple[str, ...]) -> bool:
-    """True if the name of a column matches a tuple of `ColumnRoles`."""
+    """Return whether a column's name matches any of `names`, a field of `ColumnRoles`.
+
+    A name also matches its components, "name[0]" or "name(H)", and "name*" matches by prefix.
+    """
     base = re.split(r"[(\[]", name)[0]
-    return any(w in (base, name) or (w[-1:] == "*" and base.startswith(w[:-1])) for w in names)
+    return any(
+        pattern in (base, name) or (pattern[-1:] == "*" and base.startswith(pattern[:-1]))
+        for pattern in names
+    )

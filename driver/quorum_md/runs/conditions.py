@@ -1,4 +1,4 @@
-"""The conditions under which each observable is right, and the traits of runs that break them.
+"""The conditions under which each observable is valid, and the traits of runs that break them.
 
 Readers of logs, inputs and trajectories only state traits. All judgement of them is here.
 """
@@ -124,18 +124,23 @@ _NOT_REWEIGHTED = Reason(
 )
 
 # the traits that each observable excludes
-_OF_ALL = Trait.FROZEN_CENTROIDS, Trait.GROWING_BIAS, Trait.COLD_INNER_MODES, Trait.INTEGRATED_TWICE
-_OF_DIELECTRICS = (
+_ALWAYS_EXCLUDED = (
+    Trait.FROZEN_CENTROIDS,
+    Trait.GROWING_BIAS,
+    Trait.COLD_INNER_MODES,
+    Trait.INTEGRATED_TWICE,
+)
+_EXCLUDED_FOR_DIELECTRICS = (
     *(Trait.ONE_BEAD, Trait.SHARED_KICKS, Trait.SOME_ATOMS),
     *(Trait.OPEN_BOUNDARY, Trait.TRUNCATED_COULOMB),
 )
-_OF_BULK = Trait.OPEN_BOUNDARY, Trait.MODE_TEMPERATURES
+_EXCLUDED_FOR_BULK = Trait.OPEN_BOUNDARY, Trait.MODE_TEMPERATURES
 EXCLUDED: dict[str, tuple[Trait, ...]] = {
-    **dict.fromkeys((CONSTANT, TENSOR), _OF_DIELECTRICS),
+    **dict.fromkeys((CONSTANT, TENSOR), _EXCLUDED_FOR_DIELECTRICS),
     **dict.fromkeys(("infrared", "raman"), (Trait.SHARED_KICKS,)),
     **dict.fromkeys(("rdf", "coordination", "steinhardt"), (Trait.CENTROIDS,)),
-    **dict.fromkeys(("bulk_modulus", "compressibility"), _OF_BULK),
-    **dict.fromkeys(("thermal_expansion", "elastic_constants"), _OF_BULK),
+    **dict.fromkeys(("bulk_modulus", "compressibility"), _EXCLUDED_FOR_BULK),
+    **dict.fromkeys(("thermal_expansion", "elastic_constants"), _EXCLUDED_FOR_BULK),
     **dict.fromkeys(("heat_capacity", "kinetic_td", "spring"), (Trait.MODE_TEMPERATURES,)),
     **dict.fromkeys(("density", "lattice_parameter"), (Trait.SOME_ATOMS, Trait.OPEN_BOUNDARY)),
     "polarisation": (Trait.SOME_ATOMS,),
@@ -145,12 +150,14 @@ EXCLUDED: dict[str, tuple[Trait, ...]] = {
 def broken_conditions(
     name: str, traits: frozenset[Trait], point_dipoles: Iterable[str], has_members: bool
 ) -> list[Reason]:
-    """The reasons why a run with some traits cannot give the observable of this name.
+    """List the reasons why a run with these traits cannot give the named observable.
 
-    `point_dipoles` are the sources of dipoles that have each charge on its atom.
+    Args:
+        point_dipoles: Names of the dipoles that place each charge on its atom.
+        has_members: True if the run has a committee, so that its frames are reweighted.
     """
     words = re.split(r"\s*[:,=(\[]\s*", name)
-    excluded = [*_OF_ALL, *EXCLUDED.get(words[0], ())]
+    excluded = [*_ALWAYS_EXCLUDED, *EXCLUDED.get(words[0], ())]
     if not {CHARGES, *point_dipoles}.isdisjoint(words):
         excluded.append(Trait.MASSLESS_SITES)
     reasons = [_REASONS[trait] for trait in excluded if trait in traits]
@@ -159,7 +166,7 @@ def broken_conditions(
     return reasons
 
 
-_MOST_CUBES = 40  # along the shortest edge of a box that is known to be made of them
+_MOST_CUBES = 40  # largest number of cubes that is tried along the shortest edge of a box
 
 
 def is_made_of_cubes(cell_A: Array) -> bool:
@@ -172,29 +179,38 @@ def is_made_of_cubes(cell_A: Array) -> bool:
     return bool(np.isclose(counts, np.rint(counts), rtol=3e-6, atol=0).all(axis=1).any())
 
 
-_LARGEST_OF_LIQUIDS = 200.0  # dielectric constant; N-methylformamide has 180
+_MAX_LIQUID_EPSILON = 200.0  # dielectric constant; N-methylformamide has 180
 
 
 def conduction(name: str, result: Reweighted, traits: frozenset[Trait]) -> Reason | None:
-    """The reason against the dielectric constant of a fluid whose dipole drifts as that of ions."""
+    """Return a reason if a dielectric constant seems to be that of an ionic conductor.
+
+    The signs are a dipole that does not converge, together with free ions or a value beyond that of
+    any liquid. Other observables, by their `name`, give None.
+    """
     drifts = any(reason.kind == Kind.SHORT_RUN for reason in result.reason_details)
     if not (drifts and name.partition(":")[0] in (CONSTANT, TENSOR)):
         return None
-    if Trait.IONS not in traits and np.max(result.mean) < _LARGEST_OF_LIQUIDS:
+    if Trait.IONS not in traits and np.max(result.mean) < _MAX_LIQUID_EPSILON:
         return None
     fact = "the dipole drifts as that of free ions, and a conductor has no dielectric constant"
     return Reason(Kind.CONDUCTOR, fact, "a longer run helps only if no ion diffuses", "invalid")
 
 
-# Largest volume per atom in Å³ of shipped models whose alarm does not see a vapour, by SHA-256.
-# Liquid water has 10.0, and ice 10.9.
-_CONDENSED = {"a5f507b136ab49a7c871b2cd0c31375bde2b374a7c9df433fff2fed2d22c5702": 14.0}
+# Largest volume per atom in Å³ of shipped models whose extrapolation check misses a vapour,
+# by SHA-256. Liquid water has 10.0, and ice 10.9.
+_MAX_VOLUMES_A3 = {"a5f507b136ab49a7c871b2cd0c31375bde2b374a7c9df433fff2fed2d22c5702": 14.0}
 
 
 def vapour(models: Mapping[str, str], volume_per_atom_A3: float) -> Reason | None:
-    """The reason against a run that has a vapour or a surface, for which its model is not."""
+    """Return a reason if a shipped model for the bulk was run with a vapour or a surface.
+
+    Args:
+        models: File name of each model of the run, by its SHA-256.
+        volume_per_atom_A3: Mean of the run; infinite for a slab or a cluster.
+    """
     for digest, name in models.items():
-        if volume_per_atom_A3 > _CONDENSED.get(digest, np.inf):
+        if volume_per_atom_A3 > _MAX_VOLUMES_A3.get(digest, np.inf):
             fact = f"the box has a vapour or a surface, but {Path(name).stem} is for the bulk"
             return outside_data(fact, 1.0, "take a model that was fitted to these")
     return None

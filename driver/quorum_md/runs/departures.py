@@ -1,10 +1,11 @@
-"""Stretches in which a run was outside the data of its model, from the lines that engines write.
+"""Read the extrapolation warnings of engines: intervals in which a run left the training data.
 
-``pair_style quorum`` writes a line into the log when a run is outside, and one when it is back.
-Every `run` command says so anew. The driver of i-PI writes a comment into the properties file at
-every look that finds the run outside. The ASE calculator and `quorum score` mark the frames.
+``pair_style quorum`` writes a line into the log when the model begins to extrapolate, and another
+when it stops. Every `run` command repeats the warning. The driver of i-PI writes a comment into the
+properties file at every check that finds extrapolation. The ASE calculator and `quorum score` mark
+the frames.
 
-`outside_data` is the rule by which every command judges such stretches.
+`outside_data` is the rule by which every command judges such intervals.
 """
 
 from __future__ import annotations
@@ -28,15 +29,17 @@ MARK = " the data of the model "  # in all of them
 _FINDING = r"atom \d+ \(\w+\).*"
 _OUTSIDE = re.compile(rf"[#\s]*quorum: the run is outside{MARK}at step (\d+): ({_FINDING})")
 _INSIDE = re.compile(rf"\s*quorum: the run is inside{MARK}since step (\d+)\s*$")
-_OPEN = 2**62  # the end of a stretch, as long as no line has told it
-_BRIEF = 0.25  # largest fraction of the steps of a run that counts as a brief departure
+_OPEN_END = 2**62  # provisional end of an interval that no line has closed yet
+_MAX_BRIEF_FRACTION = (
+    0.25  # largest fraction of the steps of a run that counts as a brief departure
+)
 
 
 @dataclass(frozen=True)
 class Departure(Restorable):
-    """A stretch of a run outside the data of its model."""
+    """An interval of steps in which a run was outside the training data of its model."""
 
-    step: int  # at which the alarm was raised
+    step: int  # at which the warning was raised
     end_step: int  # first step that no longer belongs to it
     finding: str  # which atom was outside at `step`, and how
 
@@ -46,34 +49,37 @@ class Departure(Restorable):
         return left_at(self.step, self.finding)
 
     def moved(self, n_steps: int) -> Departure:
-        """The same stretch where steps are counted from `n_steps` earlier."""
+        """Return the interval with `n_steps` added to both of its ends."""
         return replace(self, step=self.step + n_steps, end_step=self.end_step + n_steps)
 
     def numbers(self) -> dict[str, object]:
-        """The stretch for programs. Atoms have the numbers of the engine."""
+        """Return the fields, the atom (in the engine's numbering) and its element, for JSON."""
         _, atom, element, *_ = self.finding.split()
         return vars(self) | {"atom": int(atom), "element": element.strip("()")}
 
 
 def outside_data(fact: str, share: float, advice: str = ADVICE) -> Reason:
-    """The reason against a result whose run was outside for this fraction of its sampled steps.
+    """Build the reason that makes a result invalid because its model extrapolated.
 
-    The result is invalid. A `share` of NaN stands for a trace of 0.2.0 that does not tell whether
-    the alarm came before the sampled steps; that makes it doubtful.
+    Args:
+        fact: The sentence that says when and how the model extrapolated.
+        share: Fraction of the sampled steps that were outside the training data. NaN stands for an
+            older trace that does not tell whether the warning came before the sampled steps; the
+            result is then only doubtful.
     """
-    kind = Kind.BRIEFLY_OUTSIDE_DATA if share <= _BRIEF else Kind.OUTSIDE_DATA
+    kind = Kind.BRIEFLY_OUTSIDE_DATA if share <= _MAX_BRIEF_FRACTION else Kind.OUTSIDE_DATA
     return Reason(kind, fact, advice, "doubtful" if np.isnan(share) else "invalid")
 
 
 class Outside(NamedTuple):
-    """How the sampled steps of a run were outside the data; all is empty if they were not."""
+    """Summary of the extrapolation in the sampled steps of a run; empty if there was none."""
 
-    finding: str = ""  # of the first alarm that counts
+    finding: str = ""  # text of the first warning that counts
     share: float = 0.0  # fraction of these steps
 
     @classmethod
     def at(cls, departures: Iterable[Departure], steps: Integers) -> Outside:
-        """Compare stretches with the steps that were sampled. Earlier stretches do not count."""
+        """Summarise the extrapolation at the sampled `steps` (n,), ignoring earlier intervals."""
         late = [x for x in departures if len(steps) and x.end_step > steps.min()]
         is_outside = np.zeros(len(steps), dtype=bool)
         for stretch in late:
@@ -82,14 +88,14 @@ class Outside(NamedTuple):
 
     @classmethod
     def joined(cls, parts: Sequence[Outside], lengths: Sequence[int]) -> Outside:
-        """The sum over the parts of a run, which have these numbers of steps."""
+        """Combine the summaries of the parts of a run, weighted by their `lengths` in steps."""
         findings = [part.finding for part in parts if part.finding]
         if not findings:
             return cls()
         return cls(findings[0], float(np.average([x.share for x in parts], weights=lengths)))
 
     def reasons(self, subject: str, where: str = "", advice: str = ADVICE) -> list[Reason]:
-        """The reason "`subject` extrapolated beyond the training data `where`: …", if it did."""
+        """List the reason "`subject` extrapolated beyond the training data `where`: …", if any."""
         event = " ".join(filter(None, [subject, EXTRAPOLATED, where]))
         return (
             [outside_data(f"{event}: {self.finding}", self.share, advice)] if self.finding else []
@@ -97,32 +103,39 @@ class Outside(NamedTuple):
 
 
 def reason_of(departures: Sequence[Departure], steps: Integers) -> Reason | None:
-    """The reason against a run that has these stretches within its sampled steps, if any."""
+    """Return the reason against a run that extrapolated; None without `departures`.
+
+    The sampled `steps` (n,) give the fraction of the run that is affected.
+    """
     if not departures:
         return None
     return outside_data(departures[0].sentence.fact, Outside.at(departures, steps).share)
 
 
 def line_of(step: int, finding: str) -> str:
-    """The line that says that a run is outside."""
+    """Format the extrapolation warning of a step; `finding` says which atom is outside, and how."""
     return f"quorum: the run is outside{MARK}at step {step}: {finding}"
 
 
 def of_lammps_run(lines: Iterable[str], last_step: int) -> tuple[Departure, ...]:
-    """Stretches of one `run` command, from lines of the log and the step of its last row."""
+    """Parse the intervals of extrapolation in the log lines of one LAMMPS `run` command.
+
+    An interval that no line closes ends after `last_step`, the step of the last row.
+    """
     found: list[Departure] = []
     for line in lines:
         if match := _OUTSIDE.match(line):
-            found.append(Departure(int(match[1]), _OPEN, match[2].strip()))
+            found.append(Departure(int(match[1]), _OPEN_END, match[2].strip()))
         elif found and (match := _INSIDE.match(line)):
             found[-1] = replace(found[-1], end_step=int(match[1]))
     return tuple(replace(x, end_step=min(x.end_step, max(x.step, last_step) + 1)) for x in found)
 
 
 def of_looks(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...]:
-    """Stretches of a run whose lines each stand for the next `n_steps` steps.
+    """Merge the warnings of periodic checks into intervals of extrapolation.
 
-    A line with an earlier step shows a restart, which undoes what came later.
+    Each warning covers the next `n_steps` steps. A line with an earlier step shows a restart, which
+    undoes what came later.
     """
     found: list[Departure] = []
     for line in lines:
@@ -140,7 +153,12 @@ def of_looks(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...
 
 
 def of_frames(steps: Integers, findings: Sequence[str]) -> tuple[Departure, ...]:
-    """Return the stretches of frames at `steps` (n,); a frame inside the data has no finding."""
+    """Merge consecutive frames with an extrapolation warning into intervals.
+
+    Args:
+        steps: Step of each frame, shape (n,).
+        findings: Text of each frame's warning; empty for a frame inside the training data.
+    """
     found: list[Departure] = []
     was_outside = False
     for step, finding in zip(steps.tolist(), findings, strict=True):
@@ -154,7 +172,12 @@ def of_frames(steps: Integers, findings: Sequence[str]) -> tuple[Departure, ...]
 
 
 def of_ipi_properties(path: PathLike, step_column: int | None) -> tuple[Departure, ...]:
-    """Stretches in a properties file of i-PI, without those that a restart has undone."""
+    """Read the intervals of extrapolation in a properties file of i-PI.
+
+    Args:
+        step_column: Index of the column of steps, if there is one. It serves to drop the warnings
+            of steps that a restart has repeated.
+    """
     lines: list[tuple[int, str]] = []
     for _, text in text_blocks(path, "i-PI"):
         for line in text.split("\n") if lines or MARK in text else ():
@@ -168,7 +191,7 @@ def of_ipi_properties(path: PathLike, step_column: int | None) -> tuple[Departur
 
 
 def up_to(departures: Iterable[Departure], step: int) -> tuple[Departure, ...]:
-    """The stretches up to a step, from which the run was repeated."""
+    """Cut the intervals off after `step`, from which the run was restarted."""
     return tuple(
         replace(x, end_step=min(x.end_step, step + 1)) for x in departures if x.step <= step
     )
@@ -177,7 +200,12 @@ def up_to(departures: Iterable[Departure], step: int) -> tuple[Departure, ...]:
 def in_rows(
     departures: Sequence[Departure], steps: Integers, chosen: NDArray[np.bool_]
 ) -> tuple[Departure, ...]:
-    """The stretches that touch chosen rows, of a replica that was in other states too."""
+    """Select the intervals of a replica that touch the rows which it spent in one state.
+
+    Args:
+        steps: Rising steps of all rows of the replica, shape (n,).
+        chosen: True for the rows in that state, shape (n,).
+    """
     kept = []
     for departure in departures:
         first, end = np.searchsorted(steps, [departure.step, departure.end_step])

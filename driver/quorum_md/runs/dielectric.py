@@ -27,17 +27,19 @@ from ..units import COULOMB_EV_A
 CONSTANT, TENSOR = "dielectric_constant", "dielectric_tensor"
 COMPONENTS = ("xx", "yy", "zz", "yz", "xz", "xy")
 _CRYSTAL = ",crystal="
-_POLAR = 5.0  # sampling errors from which a mean dipole is not zero
-# a change between two frames is a jump if it exceeds these many usual ones, and this part of e·L
-_USUAL_CHANGES, _OF_QUANTUM = 10.0, 0.3
-# A dipole turns between domains if the variance of its square is below this part of that of a
-# Gaussian, by so many sampling errors.
-_OF_GAUSSIAN, _CLEARLY = 0.5, 3.0
+_POLAR_SIGMAS = 5.0  # sampling errors from which a mean dipole is not zero
+# A change of the dipole between two frames is a jump if it exceeds both of these:
+_USUAL_CHANGES = 10.0  # times the median change
+_QUANTUM_FRACTION = 0.3  # times the quantum e·L
+# A dipole turns between domains if the variance of its square is clearly below the Gaussian value:
+_GAUSSIAN_FRACTION = 0.5  # below this fraction of it
+_TURNING_SIGMAS = 3.0  # by this many standard errors
 
 
 def sources_in(name: str) -> dict[str, str]:
-    """Sources by quantity, of a name such as "dielectric_constant:c_M,polarisability=a.pt".
+    """Parse where the dipole and the polarisability come from, into a dictionary by quantity.
 
+    `name` is that of an observable, such as "dielectric_constant:c_M,polarisability=a.pt".
     A source keeps its own ",unit=debye", and that of the dipole ends with any ",crystal=FILE".
     """
     word, _, text = name.partition(":")
@@ -63,13 +65,13 @@ def sources_in(name: str) -> dict[str, str]:
 
 
 def without_crystal(source: str) -> tuple[str, str | None]:
-    """A source of `sources_in` without its crystal, and that crystal if it has one."""
+    """Split a source "NAME,crystal=FILE" into NAME and FILE; FILE is None without that option."""
     name, _, crystal = source.partition(_CRYSTAL)
     return name, crystal or None
 
 
 def column_of(table: Table, source: str) -> Column | None:
-    """The column of a source; None without one.
+    """Find the column of a dipole or polarisability by the name of its source; None if absent.
 
     The table may have it as source[1], source[2], …, and a source may list columns: "v_x,v_y,v_z".
     """
@@ -91,7 +93,7 @@ def column_of(table: Table, source: str) -> Column | None:
 
 
 def _with_unit(table: Table, source: str, quantity: str) -> Column | None:
-    """`column_of` a source that may state its unit, as "v_M,unit=debye" does."""
+    """Find the column of a source that may state its unit, as "v_M,unit=debye" does."""
     name, *units = re.split(r"\s*,\s*unit\s*=\s*", source, maxsplit=1)
     if (column := column_of(table, source)) or not (column := column_of(table, name)):
         return column
@@ -126,9 +128,15 @@ class Dielectric:
             zeros = self._components(np.zeros((len(steps), 1, 3, 3)))
             self._electronic = _Values(zeros, zeros)
             self._notes.append("without polarisability=…, electrons add nothing: ε∞ is 1")
-        self._mean = self._of_driving(self._dipoles.paired.mean(axis=1))
+        self._mean = self._average_as_sampled(self._dipoles.paired.mean(axis=1))
 
     def values(self, table: Table, source: str, quantity: str) -> _Values:
+        """Read a dipole in e Å or a polarisability in Å³ for all frames.
+
+        Args:
+            source: Name of the column, as `sources_in` returns it.
+            quantity: `DIPOLE` or `POLARISABILITY`.
+        """
         column, shape = _with_unit(table, source, quantity), SHAPES[quantity]
         if column is None and without_crystal(source)[1]:
             raise QuorumError(
@@ -163,14 +171,13 @@ class Dielectric:
         return _Values(values, np.zeros_like(values[:, :1]))
 
     def _components(self, tensors: Array) -> Array:
-        """(…, 6) components of the symmetric part of tensors (…, 3, 3), or (…, 1) a third of the
-        trace."""
+        """Reduce tensors (…, 3, 3) to symmetric components (…, 6), or to a mean diagonal (…, 1)."""
         if self._is_tensor:
             return np.asarray((tensors + tensors.swapaxes(-1, -2))[..., VOIGT[0], VOIGT[1]] / 2)
         return np.asarray(np.trace(tensors, axis1=-2, axis2=-1)[..., None] / 3)
 
-    def _of_driving(self, values: Array, committee: str | None = None) -> Reweighted:
-        """An average under the potential that drove the run."""
+    def _average_as_sampled(self, values: Array, committee: str | None = None) -> Reweighted:
+        """Average values under the potential that drove the run."""
         frames = self._frames
         options = {"kT_eV": frames.kT_eV, "weights": frames.weights, "committee": committee}
         return reweight(values, frames.driving_eV[:, None], method="cumulant", **options)  # type: ignore[arg-type]
@@ -182,7 +189,7 @@ class Dielectric:
         return np.asarray(epsilon if self._is_tensor else epsilon[..., 0])
 
     def response(self) -> Response:
-        """Variables and formula for the members of the potential."""
+        """Build the per-frame variables, and the formula for ε from their means and covariances."""
         parts = self._dipoles.paired, self._volumes_A3[:, None, None], self._electronic.paired
         leading = len(self._steps), max(part.shape[1] for part in parts)
         variables = np.concatenate([np.broadcast_to(x, (*leading, x.shape[2])) for x in parts], 2)
@@ -195,29 +202,39 @@ class Dielectric:
         return Response(variables, formula)
 
     def average(self, method: str, order: int) -> Reweighted:
-        """The result, with the members of the potential, the dipole and the polarisability."""
+        """Compute ε with the model errors of the potential, the dipole and the polarisability.
+
+        `method` and `order` are as in `averages.reweight`.
+        """
         result = average_response(self.response(), self._frames, method=method, order=order)
         if max(x.deviations.shape[1] for x in (self._dipoles, self._electronic)) > 1:
-            result = _with_own_members(result, self._of_driving(self._by_member(), "independent"))
+            result = _with_own_members(
+                result, self._average_as_sampled(self._by_member(), "independent")
+            )
         notes = [*result.notes, *self._notes]
         if self._electronic.paired.any():
-            electronic_A3 = self._of_driving(self._electronic.paired.mean(axis=1)).mean[:3].mean()
-            volume_A3 = self._of_driving(self._volumes_A3).mean
+            electronic_A3 = (
+                self._average_as_sampled(self._electronic.paired.mean(axis=1)).mean[:3].mean()
+            )
+            volume_A3 = self._average_as_sampled(self._volumes_A3).mean
             notes.append(
                 f"electrons alone give ε∞ = {1 + 4 * np.pi * electronic_A3 / volume_A3:.3g}"
             )
-        if (np.abs(self._mean.mean) > _POLAR * self._mean.sampling_error).any():
+        if (np.abs(self._mean.mean) > _POLAR_SIGMAS * self._mean.sampling_error).any():
             notes.append(
                 f"the mean dipole is {np.linalg.norm(self._mean.mean):.3g} e Å. Unless that is the "
                 "arbitrary constant of ions, this is the response of one state, without slower "
                 "changes such as switching, or the rotations of molecules in ice"
             )
         result = replace(result, notes=notes)
-        return doubted(result, *filter(None, [self._jump() or self._turning()]))
+        return doubted(result, *filter(None, [self._check_jumps() or self._check_turning()]))
 
     def _by_member(self) -> Array:
-        """(n, J, …) values whose averages are the results of the members of the properties. The
-        smaller of two committees is repeated."""
+        """Return values (n, J, …) whose averages are ε for each member of the property models.
+
+        If dipole and polarisability have committees of different sizes, the smaller one is
+        repeated.
+        """
         n_members = max(x.deviations.shape[1] for x in (self._dipoles, self._electronic))
         dipoles, electronic_A3 = (
             x.paired.mean(axis=1, keepdims=True)
@@ -230,11 +247,11 @@ class Dielectric:
         volume_A3 = np.average(self._volumes_A3, weights=weights, keepdims=True)
         return self._epsilon(products, electronic_A3, volume_A3)
 
-    def _jump(self) -> Reason | None:
-        """A doubt if the dipole changes at once by a good part of its quantum; else None."""
+    def _check_jumps(self) -> Reason | None:
+        """Return a doubt if the dipole jumps by a sizeable part of the polarisation quantum."""
         changes = np.linalg.norm(np.diff(self._dipoles.paired.mean(axis=1), axis=0), axis=1)
         quantum_A = np.cbrt(self._volumes_A3.mean())
-        if changes.max() <= max(_USUAL_CHANGES * np.median(changes), _OF_QUANTUM * quantum_A):
+        if changes.max() <= max(_USUAL_CHANGES * np.median(changes), _QUANTUM_FRACTION * quantum_A):
             return None
         return Reason(
             Kind.DIPOLE_JUMP,
@@ -244,8 +261,8 @@ class Dielectric:
             "there, average each state by itself",
         )
 
-    def _turning(self) -> Reason | None:
-        """A doubt if the dipole keeps its size and changes its direction; else None.
+    def _check_turning(self) -> Reason | None:
+        """Return a doubt if the dipole keeps its size and changes its direction.
 
         The dipole of a box whose parts are independent is Gaussian. That of an ordered box has the
         variance (P V)², with the spontaneous polarisation P.
@@ -256,8 +273,8 @@ class Dielectric:
         squares = (dipoles**2).sum(axis=1) - np.trace(covariance)
         # its mean is the Gaussian variance 2 tr C², and it has the noise of that to first order
         gaussian = 4 * ((dipoles @ covariance) * dipoles).sum(axis=1) - 2 * (covariance**2).sum()
-        excess = self._of_driving(squares**2 - _OF_GAUSSIAN * gaussian)
-        if not excess.mean < -_CLEARLY * excess.sampling_error:
+        excess = self._average_as_sampled(squares**2 - _GAUSSIAN_FRACTION * gaussian)
+        if not excess.mean < -_TURNING_SIGMAS * excess.sampling_error:
             return None
         return Reason(
             Kind.TURNING_DIPOLE,

@@ -22,7 +22,7 @@ _LINE = re.compile(
     rf"{MARK}type (\S+) at (\S+) A\^3/atom, from step (\d+) every (\d+), in A\^2:(.* 0)\s*$"
 )
 MOST_OF_BULK_A3 = 200.0  # for each atom; in a larger box, a cluster that rotates seems to flow
-_LEAST_SHARE = 0.4  # of the averaged steps, which can show that atoms do not flow
+_LEAST_SHARE = 0.4  # of the averaged steps that a job must cover to show that atoms do not flow
 
 
 class Displacements(NamedTuple):
@@ -43,7 +43,7 @@ class Displacements(NamedTuple):
         )
 
     def select(self, steps: Integers) -> Array:
-        """Return the values (n,) within the range of some steps, backwards in time."""
+        """Return the mean square displacements in Å² within the range of `steps`, latest first."""
         own_steps = self.first_step + self.interval * np.arange(len(self.squares_A2))
         is_within = (steps.min() <= own_steps) & (own_steps <= steps.max())
         return np.array(self.squares_A2)[is_within][::-1]
@@ -61,16 +61,21 @@ def parse_line(line: str) -> Iterator[Displacements]:
 
 
 def read_comments(paths: Iterable[PathLike]) -> tuple[Displacements, ...]:
-    """Return the displacements in some properties files of i-PI."""
+    """Read the mean square displacements from the comments in properties files of i-PI."""
     blocks = (text for path in paths for _, text in text_blocks(path, "i-PI") if MARK in text)
     lines = (line for text in blocks for line in text.split("\n") if MARK in line)
     return tuple(found for line in lines for found in parse_line(line))
 
 
 def judge_displacements(recorded: Sequence[Displacements], steps: Integers) -> tuple[Motion, ...]:
-    """Return the motion of each type, by the job that has most of some steps (n,).
+    """Classify the motion of each atom type, from the job that covers most of the averaged steps.
 
-    There are none if that job is too short to show them.
+    Args:
+        recorded: The displacements that the engine wrote, for all types and jobs, in order.
+        steps: The averaged steps, shape (n,).
+
+    Returns:
+        A motion for each type; none if that job is too short, or its box is mostly vacuum.
     """
     jobs = [[*job] for _, job in groupby(recorded, lambda x: (x.first_step, x.interval))]
     jobs = [job for job in jobs if job[0].volume_A3 < MOST_OF_BULK_A3]

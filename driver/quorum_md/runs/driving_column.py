@@ -7,7 +7,7 @@ from ..errors import QuorumError
 
 
 def find_driving_column(table: Table, name: str) -> Column:
-    """Return the column of this name; the error for a missing one suggests a similar word."""
+    """Return the column that --driven-by names; if it is missing, the error suggests another."""
     try:
         return table.column(name)
     except QuorumError as error:

@@ -40,12 +40,12 @@ _NOT_THERMAL = {Trait.MODE_TEMPERATURES, Trait.FROZEN_CENTROIDS, Trait.INTEGRATE
 
 
 def check_ensemble(run: Run) -> Run:
-    """Return a run with the reasons against the ensemble that it states."""
+    """Return the run with a doubt for each sign that it did not sample the stated ensemble."""
     if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run.traits:
-        run = _check_baths(run)
+        run = _check_thermostat_and_barostat(run)
     by_data = _check_rounding(run), judge_proposals(run)
     doubts = (*run.doubts, *_check_settings(run), *filter(None, by_data))
-    known = {*map(kind_of, doubts)}  # the rehearsal has its own words
+    known = {*map(kind_of, doubts)}  # the checks before an exchange word these themselves
     doubts += tuple(
         x for x in (_compare_cells(run), _compare_stresses(run)) if x and x.kind not in known
     )
@@ -53,9 +53,10 @@ def check_ensemble(run: Run) -> Run:
 
 
 def vouch_for_settings(runs: list[Run], names: Collection[str]) -> list[Run]:
-    """Return runs without the reasons from the unsupported settings that have these names.
+    """Drop the doubts about the unsupported settings that the user declares harmless.
 
-    A name that no run has gives a warning.
+    Args:
+        names: The values of --harmless. A name that no run has gives a warning.
     """
     if not names:
         return runs
@@ -118,10 +119,11 @@ def _compare_cells(run: Run) -> Reason | None:
         columns["the volume"] = volume
     replicas = run.replicas
     numbers, first_rows, places = np.unique(replicas, return_index=True, return_inverse=True)
-    for name, column in columns.items() if len(replicas) >= _FEWEST_ROWS + len(numbers) else ():
-        of_replicas = column.values[first_rows]
-        if np.allclose(column.values, of_replicas[places], rtol=1e-9, atol=0):
-            constants.setdefault(name, of_replicas.tolist())
+    if len(replicas) >= _FEWEST_ROWS + len(numbers):
+        for name, column in columns.items():
+            of_replicas = column.values[first_rows]
+            if np.allclose(column.values, of_replicas[places], rtol=1e-9, atol=0):
+                constants.setdefault(name, of_replicas.tolist())
     for name, values in constants.items():
         least, most = min(values), max(values)
         if not math.isclose(least, most, rel_tol=_SAME_SETTING, abs_tol=10 * _SAME_SETTING):
@@ -146,7 +148,7 @@ def _compare_stresses(run: Run) -> Reason | None:
     return None
 
 
-def _check_baths(run: Run) -> Run:
+def _check_thermostat_and_barostat(run: Run) -> Run:
     """Compare the fluctuations and the kinetic temperature with the stated ensemble."""
     doubts: list[Reason | None] = [*run.doubts]
     if all(x.kind != Kind.WRONG_ENSEMBLE for x in run.doubts):  # such a doubt names the cause
@@ -193,14 +195,20 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
 
 
 def heat_ratio(run: Run) -> tuple[float, float]:
-    """cov(K, K + U)/(⟨K⟩ kT) and its error, of kinetic energy K; 1 in a canonical ensemble."""
+    """Test the thermostat by cov(K, K + U)/(⟨K⟩ kT), with the kinetic energy K.
+
+    Returns:
+        The ratio, which is 1 in a canonical ensemble, and its standard error. The error is infinite
+        if the run does not allow the test.
+    """
     if Trait.NO_ENERGY in run.traits or not run.sampling.has_momenta:
         return _UNKNOWN
     for name in (*KINETIC_COLUMNS, run.roles.temperature):
         column = run.table.get(name)
         if not column or column.values.ndim > 1 or not fluctuates(column) or run.n_beads > 1:
             continue
-        unit_eV, added_eV = run.unit_eV(column), 0.0
+        unit_eV = run.unit_eV(column)
+        added_eV = 0.0
         if name == run.roles.temperature:
             unit_eV = thermal_energy_eV(1.5 * (run.n_atoms or 0))
             added_eV = run.n_held * run.kT_eV / 2
@@ -213,9 +221,11 @@ def heat_ratio(run: Run) -> tuple[float, float]:
 
 
 def work_ratio(run: Run) -> tuple[float, float]:
-    """−cov(V, P)/kT and its error; 1 in an ensemble at constant pressure.
+    """Test the barostat by −cov(V, P)/kT, where P is the mean pressure along the edges that move.
 
-    P is the mean pressure along the edges that move.
+    Returns:
+        The ratio, which is 1 at constant pressure, and its standard error. The error is infinite if
+        the run does not allow the test.
     """
     volume = run.table.get(run.roles.volume)
     # a bias may act on the volume without being in the pressure

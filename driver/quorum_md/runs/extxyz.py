@@ -159,8 +159,11 @@ def load_run(
 
 
 def with_doubt_of_driving(run: Run) -> Run:
-    """Doubt an energy that is only assumed to have driven the run, unless it is that of a member
-    or their mean. Labels that were computed later look the same, and reverse the correction."""
+    """Add a doubt if the energy in the frames is only assumed to be that of the driving potential.
+
+    An energy that equals a member's or the members' mean is trusted. Any other may be a label that
+    was computed after the run, which looks the same but reverses the correction.
+    """
     if _ASSUMED_NOTE not in run.notes:
         return run
     driving_eV = reference_energies(run.energies_eV, run.reference)
@@ -221,7 +224,7 @@ def _read(
                 if value.size and (value.size <= 100 or key.endswith(("_ensemble", "_members")))
             }
             columns = {key: array("d") for key in shapes}
-        if [name for name in names or _ensembles(pairs) if name in pairs] != [*names]:
+        if [name for name in names or _list_ensemble_keys(pairs) if name in pairs] != [*names]:
             expected = ", ".join(names) or "no members"
             raise QuorumError(f"{path}, line {line}: expected {expected} as in frame 0")
         if names:
@@ -266,7 +269,7 @@ def _read(
 
 
 def _lammps_energy_eV(path: PathLike, units: str | None) -> float:
-    """Unit in eV of the energies that LAMMPS's `dump extxyz` writes, which is that of its run."""
+    """Return the unit in eV of the energies of LAMMPS's `dump extxyz`, which is that of its run."""
     units = units or facts_beside(str(path)).units
     if units not in LAMMPS_UNITS:
         raise QuorumError(
@@ -277,14 +280,14 @@ def _lammps_energy_eV(path: PathLike, units: str | None) -> float:
 
 
 def _numbers(text: str) -> Array:
-    """Array from a value such as 1, "1 2 3" or [[1, 2], [3, 4]]; empty for anything else."""
+    """Parse a value such as 1, "1 2 3" or [[1, 2], [3, 4]]; the array is empty for any other."""
     value = np.asarray(value_of(text))
     return value.astype(float) if value.dtype.kind in "if" else np.empty(0)
 
 
 def _members(path: PathLike, pairs: Iterable[str], keys: str | None) -> tuple[str, ...]:
-    """Keys of the member energies among those of the first frame."""
-    ensembles = _ensembles(pairs)
+    """Choose the keys of the member energies among those of the first frame."""
+    ensembles = _list_ensemble_keys(pairs)
     names = (MEMBERS,) if MEMBERS in ensembles else ensembles
     if keys is not None:
         names = tuple(dict.fromkeys(keys.split(",")))
@@ -294,8 +297,8 @@ def _members(path: PathLike, pairs: Iterable[str], keys: str | None) -> tuple[st
     return names
 
 
-def _ensembles(pairs: Iterable[str]) -> tuple[str, ...]:
-    """Keys whose name says that they are energies of a committee."""
+def _list_ensemble_keys(pairs: Iterable[str]) -> tuple[str, ...]:
+    """List the keys whose name says that they are energies of a committee."""
     return tuple(key for key in pairs if "energy" in key and "_ensemble" in key)
 
 

@@ -37,8 +37,12 @@ _UNSEEN_SHEAR = Reason(
     "let its shape change, or in LAMMPS add `pxx pyy pzz` to thermo_style",
 )
 _UNITS = {"length": "angstrom", "volume": "angstrom3", "pressure": "bar"}
-_TIED = 1e-4  # least eigenvalue of the correlations of a box whose six numbers are all free
-_ALLOWED, _SIGMAS = 0.1, 4.5  # a deviation counts if it exceeds this part, and these errors
+_MIN_EIGENVALUE = (
+    1e-4  # least eigenvalue of the correlations of a box whose six numbers are all free
+)
+# a deviation counts if it exceeds both this fraction and this many standard errors
+_ALLOWED_FRACTION = 0.1
+_SIGMAS = 4.5
 _SAME_KT = 0.01  # potentials whose difference fluctuates less are the same
 
 
@@ -102,11 +106,11 @@ class Fluctuation(NamedTuple):
         return sources_in(self.name) if self.name.startswith((CONSTANT, TENSOR)) else {}
 
     def response(self, run: Run) -> Response:
-        """Variables and formula; raises `QuorumError` if the run cannot give this observable."""
+        """Build the variables and the formula; raises `QuorumError` if the run is unsuitable."""
         return self.build(run, self)
 
     def over(self, divisor: int) -> Fluctuation:
-        """The observable divided by a number of atoms or molecules."""
+        """Return the observable divided by `divisor`, a number of atoms or molecules."""
 
         def build(run: Run, own: Fluctuation) -> Response:
             whole = self.build(run, own)
@@ -115,17 +119,31 @@ class Fluctuation(NamedTuple):
         return self._replace(build=build)
 
     def average(self, run: Run, frames: CommitteeRun, method: str, order: int) -> Reweighted:
-        """The observable with both errors; `frames` has the energies and weights of the run."""
+        """Compute the observable with its sampling error and its model error.
+
+        Args:
+            frames: The member energies and frame weights of `run`.
+            method: As in `averages.reweight`, like `order`.
+        """
         if self.sources:
             return _dielectric(run, self).average(method, order)
         result, noise = response_and_noise(self.response(run), frames, method, order)
         if self.name in MODULI:
-            return _of_pressure(result, noise, run, frames, self)
-        return _of_crystal(result, noise, run, frames, self) if self.symmetry else result
+            return _refine_modulus(result, noise, run, frames, self)
+        return (
+            _refine_elastic_constants(result, noise, run, frames, self) if self.symmetry else result
+        )
 
 
 def converted(table: Table, name: str, kind: str) -> Array:
-    """A column of a `kind` in `_UNITS`, in that unit; raises `QuorumError` for an unknown one."""
+    """Return the values of the column `name` in Å, Å³ or bar.
+
+    Args:
+        kind: "length", "volume" or "pressure".
+
+    Raises:
+        QuorumError: the column is missing, or its unit is not known.
+    """
     column = table.column(name)
     factor = ipi_unit(kind, column.unit) if column.unit else None
     if factor is None:
@@ -134,7 +152,7 @@ def converted(table: Table, name: str, kind: str) -> Array:
 
 
 def _volumes_A3(run: Run, name: str) -> Array | None:
-    """(n,) volumes of a run at a known pressure; None at constant volume."""
+    """Return the volumes (n,) of a run at a known pressure; None at constant volume."""
     table, volume = run.table, run.table.get(run.roles.volume)
     if volume is None and not run.constant_volume:
         add = table.how_to_add.format(run.roles.volume)
@@ -151,7 +169,7 @@ def _volumes_A3(run: Run, name: str) -> Array | None:
 
 
 def _free_volumes_A3(run: Run, name: str) -> Array:
-    """(n,) volumes of a run whose barostat moves all edges."""
+    """Return the volumes (n,); raises `QuorumError` unless the barostat moves all edges."""
     volumes_A3 = _volumes_A3(run, name)
     if volumes_A3 is None:
         raise QuorumError(
@@ -213,19 +231,19 @@ def _dielectric_response(run: Run, own: Fluctuation) -> Response:
 
 
 def _elastic_constants(run: Run, own: Fluctuation) -> Response:
-    return fluctuations.elastic_constants(_boxes(run, own), run.kT_eV, own.symmetry)
+    return fluctuations.elastic_constants(_read_boxes_A(run, own), run.kT_eV, own.symmetry)
 
 
-def _of_crystal(
+def _refine_elastic_constants(
     result: Reweighted, noise: Array, run: Run, frames: CommitteeRun, own: Fluctuation
 ) -> Reweighted:
-    """Check the symmetry of elastic constants, and sharpen them by the stresses of the run."""
-    boxes = _boxes(run, own)
+    """Check the symmetry of elastic constants, and reduce their noise with the run's stresses."""
+    boxes = _read_boxes_A(run, own)
     driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
     if own.symmetry != "triclinic":
         asymmetry = fluctuations.asymmetry(boxes, own.symmetry)
         deviation = average_response(asymmetry, driving, method="cumulant")
-        if _is_off(deviation.mean, 1.0, deviation.sampling_error):
+        if _is_significant(deviation.mean, 1.0, deviation.sampling_error):
             fact = (
                 f"the box does not fluctuate as a {own.symmetry} crystal with its axes along x, y "
                 f"and z: a compliance is {100 * np.abs(deviation.mean).max():.0f} % off"
@@ -237,25 +255,31 @@ def _of_crystal(
             result = doubted(result, reason)
     if not _has_own_stress(run, frames):
         return result
-    pressures_GPa = _tensors(run, _STRESS, "stress_md", "pressure")
+    pressures_GPa = _read_tensors(run, _STRESS, "stress_md", "pressure")
     if pressures_GPa is None:
-        add = run.table.how_to_add.format(_to_add(run, _STRESS, "stress_md"))
+        add = run.table.how_to_add.format(_name_keywords(run, _STRESS, "stress_md"))
         return replace(result, notes=[*result.notes, f"for a much smaller sampling error {add}"])
     pressures_GPa += np.tril(pressures_GPa, -1).swapaxes(1, 2)
     regression = fluctuations.stress_on_strain(boxes, pressures_GPa * BAR_GPA, own.symmetry)
-    return _sharpened(result, noise, average_response(regression, driving, method="cumulant"))
+    return _use_stress_estimate(
+        result, noise, average_response(regression, driving, method="cumulant")
+    )
 
 
 def _has_own_stress(run: Run, frames: CommitteeRun) -> bool:
-    """False with a bias, which is not in the stress, and if another potential drove the run."""
+    """Return whether the printed stress is that of the averaged ensemble.
+
+    It is not with a bias, which the stress lacks, with beads, or if another potential drove the
+    run.
+    """
     is_own = np.std(frames.reduced(slice(None))[:, -1]) < _SAME_KT
     return bool(is_own and not run.biases and run.bias_eV is None and run.n_beads == 1)
 
 
-def _of_pressure(
+def _refine_modulus(
     result: Reweighted, noise: Array, run: Run, frames: CommitteeRun, own: Fluctuation
 ) -> Reweighted:
-    """Sharpen a modulus by the pressures of the run, and check that the box has the right shape."""
+    """Reduce the noise of a modulus with the run's pressures, and check the shape of the box."""
     table, names = run.table, run.roles.pressures
     has_pressure = len(names) == 1 and _has_own_stress(run, frames)
     has_pressure = has_pressure and not np.ptp(frames.weights.values)
@@ -279,26 +303,30 @@ def _of_pressure(
 
     if not fluctuates(table.column(names[0])):
         return result
-    pressures_bar, power = converted(table, names[0], "pressure"), MODULI[own.name]
+    pressures_bar = converted(table, names[0], "pressure")
+    power = MODULI[own.name]
     sharp = slope(pressures_bar, power)
     if sharp.mean > 0 and sharp.sampling_error / sharp.mean < result.sampling_error / result.mean:
-        result = _sharpened(result, noise, sharp)
+        result = _use_stress_estimate(result, noise, sharp)
     for name in filter(table.has, _STRESS[:3]):
         shear = slope(converted(table, name, "pressure") - pressures_bar, 1)
-        if _is_off(shear.mean, result.mean**power, shear.sampling_error):
+        if _is_significant(shear.mean, result.mean**power, shear.sampling_error):
             fact = f"compression changes {name} and the pressure unequally, so the box is too stiff"
             return doubted(result, Reason(Kind.STRAINED, fact, "let its shape change (aniso, tri)"))
     return result
 
 
-def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Reweighted:
-    """Constants from the stress, from which members differ as they do in those from the box.
+def _use_stress_estimate(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Reweighted:
+    """Replace the estimate from box fluctuations by the less noisy one from the stress.
 
-    `noise` (K, m) is the sampling error of these differences.
+    The members keep their differences from the mean, as the box fluctuations give them. `noise` (K,
+    m) is the sampling error of these differences.
     """
     change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
     verdict, reasons = of_box.verdict, of_box.reason_details
-    if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
+    if _is_significant(
+        change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)
+    ):
         verdict = worst(verdict, "doubtful")
         reasons = [
             Reason(
@@ -322,12 +350,14 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
     )
 
 
-def _is_off(deviations: Array, scale: float, errors: Array) -> bool:
-    return bool((np.abs(deviations) > np.maximum(_ALLOWED * scale, _SIGMAS * errors)).any())
+def _is_significant(deviations: Array, scale: float, errors: Array) -> bool:
+    return bool(
+        (np.abs(deviations) > np.maximum(_ALLOWED_FRACTION * scale, _SIGMAS * errors)).any()
+    )
 
 
-def _tensors(run: Run, columns: Sequence[str], vector: str, kind: str) -> Array | None:
-    """(n, 3, 3) lower triangles from six columns of LAMMPS, or a vector of i-PI; None without."""
+def _read_tensors(run: Run, columns: Sequence[str], vector: str, kind: str) -> Array | None:
+    """Read lower triangles (n, 3, 3) from six LAMMPS columns or an i-PI vector; None if missing."""
     table = run.table
     names = [vector] if table.has(vector) else columns
     if not all(map(table.has, names)):
@@ -339,25 +369,25 @@ def _tensors(run: Run, columns: Sequence[str], vector: str, kind: str) -> Array 
     return tensors
 
 
-def _to_add(run: Run, columns: Sequence[str], vector: str) -> str:
-    """The words that make the engine of a run write a tensor."""
+def _name_keywords(run: Run, columns: Sequence[str], vector: str) -> str:
+    """Return the output keywords that make the engine of a run write a tensor."""
     return " ".join(columns).lower() if run.roles.volume == "Volume" else vector
 
 
-def _boxes(run: Run, own: Fluctuation) -> Array:
-    """(n, 3, 3) boxes in Å of a run whose barostat changes all lengths and angles."""
+def _read_boxes_A(run: Run, own: Fluctuation) -> Array:
+    """Return the boxes (n, 3, 3) in Å of a run whose barostat changes all lengths and angles."""
     from ..observables.unit_cell import flips
 
     table = run.table
     _free_volumes_A3(run, own.name)
-    boxes = _tensors(run, _BOX, "cell_h", "length")
+    boxes = _read_tensors(run, _BOX, "cell_h", "length")
     if boxes is None:
-        add = table.how_to_add.format(_to_add(run, _BOX, "cell_h"))
+        add = table.how_to_add.format(_name_keywords(run, _BOX, "cell_h"))
         raise QuorumError(f"{table.path}: {own.name} needs the box; {add}")
     boxes = np.asarray(np.linalg.solve(flips(boxes, boxes[0]), boxes), dtype=float)
     metrics = fluctuations.metrics_of(boxes)
     is_fixed = (metrics.std(axis=0) < 1e-7 * metrics[:, :3].mean()).any()
-    if is_fixed or np.linalg.eigvalsh(np.corrcoef(metrics.T))[0] < _TIED:
+    if is_fixed or np.linalg.eigvalsh(np.corrcoef(metrics.T))[0] < _MIN_EIGENVALUE:
         raise QuorumError(
             f"{table.path}: {own.name} needs all lengths and angles of the box to fluctuate "
             "freely; run with the keyword tri (LAMMPS) or <barostat mode='flexible'> (i-PI)"
@@ -421,9 +451,9 @@ FLUCTUATIONS = {
 
 
 def fluctuation_named(name: str) -> Fluctuation | None:
-    """The observable of a name such as "elastic_constants:cubic"; None if it is none of these.
+    """Look up a fluctuation formula by a name such as "elastic_constants:cubic".
 
-    Raises `QuorumError` for a wrong option.
+    Returns None for any other observable. Raises `QuorumError` for a wrong option.
     """
     word, colon, option = name.partition(":")
     fluctuation = FLUCTUATIONS.get(word)

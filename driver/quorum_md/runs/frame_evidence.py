@@ -1,4 +1,4 @@
-"""Evidence on a run from its frames of extended XYZ: momenta, elements, set points and alarms.
+"""Infer from extended XYZ how a run sampled: momenta, swaps, set points and extrapolation.
 
 Such a file has no input that states a thermostat or a Monte Carlo move.
 """
@@ -51,7 +51,7 @@ class FrameEvidence:
         self._kinetic_eV: list[Array] = []  # of each chunk that has momenta
         self._drift_eV = 0.0  # kinetic energy of the centre of mass, summed over the frames
         self._is_moving = np.zeros((), dtype=bool)  # (N, 3) once there are momenta
-        self._findings: list[str] = []  # of the alarm, for each frame
+        self._findings: list[str] = []  # the extrapolation warning of each frame, or ""
         self._last_species: Any = None  # (N,) names in the last frame that was parsed
         # by element: its atoms in each frame, and those of the frame before that became another one
         self._n_atoms: dict[bytes, dict[int, Array]] = {}
@@ -81,15 +81,20 @@ class FrameEvidence:
         return [kinetic, Column("temperature", "kelvin", kelvins)]
 
     def describe(self, run: Run, kept: Any) -> Run:
-        """Return a run with what the atoms show; `kept` are the places of its frames (n,)."""
+        """Return the run with the extrapolation warnings, swaps and doubts that its frames show.
+
+        Args:
+            kept: Index of each frame of the run among the scanned frames, shape (n,).
+        """
         departures = of_frames(run.steps, [self._findings[row] for row in kept])
         run = replace(run, departures=departures, doubts=(*_judge_set_points(run), *run.doubts))
         n_atoms = {name: self._join(x)[kept] for name, x in self._n_atoms.items()}
-        swaps = {
-            spelled(name.decode("latin1")): np.cumsum(n_changed) / n_atoms[name].mean()
-            for name, chunks in self._n_changed.items()
-            if (n_changed := self._join(chunks)[kept])[1:].any() and n_atoms[name].any()
-        }
+        swaps = {}
+        for name, chunks in self._n_changed.items():
+            n_changed = self._join(chunks)[kept]
+            if n_changed[1:].any() and n_atoms[name].any():
+                element = spelled(name.decode("latin1"))
+                swaps[element] = np.cumsum(n_changed) / n_atoms[name].mean()
         if not swaps:
             return run
         if self._has_fixed_sites():
@@ -111,14 +116,14 @@ class FrameEvidence:
         return False
 
     def _join(self, chunks: dict[int, Array]) -> Array:
-        """Return numbers of all frames from chunks by their first frame; 0 in those that lack."""
+        """Assemble a value for each frame from chunks keyed by their first frame; 0 in gaps."""
         values = np.zeros(self._n_frames)
         for start, chunk in chunks.items():
             values[start : start + len(chunk)] = chunk
         return values
 
     def _parse(self) -> None:
-        """Parse the waiting frames. Averages need no atoms, so damaged ones only tell nothing."""
+        """Parse the waiting frames. Damaged atom rows are skipped, as averages do not need them."""
         frames = self._waiting
         self._waiting = []
         self._n_bytes = 0

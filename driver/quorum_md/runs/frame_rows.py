@@ -28,11 +28,13 @@ if TYPE_CHECKING:
     from ..structures.trajectory import Trajectory
     from .run import Run
 
-_SAME = 0.1  # largest median difference of equal energies, over their standard deviation
+_ENERGY_TOLERANCE = (
+    0.1  # largest median difference of equal energies, over their standard deviation
+)
 
 
 def find_replica(run: Run, path: str) -> int | None:
-    """Return the replica that wrote a file; None unless the input of a run names one.
+    """Return the number of the replica that wrote a trajectory; None if no input names the file.
 
     Raises `QuorumError` if the name fits the files of several replicas.
     """
@@ -86,7 +88,10 @@ def sort_by_state(run: Run, files: Sequence[Trajectory]) -> list[Trajectory]:
 
 
 def doubt_unsorted_frames(run: Run, files: Sequence[Trajectory]) -> Run:
-    """Return a run with a doubt for a file that may follow a replica, but has an unknown name."""
+    """Add a doubt if a trajectory of a replica exchange cannot be assigned to a replica.
+
+    No log names such a file, so that it may mix frames of all temperatures.
+    """
     parts = [part for file in files for part in file.parts or [file]]
     if not run.sampling.replica_files or all(x.steps is not None for x in parts):
         return run
@@ -98,11 +103,17 @@ def doubt_unsorted_frames(run: Run, files: Sequence[Trajectory]) -> Run:
 
 
 def match_intervals(trajectory: Trajectory, rows: Integers, energies_eV: Array) -> tuple[int, int]:
-    """Find the first frame and the first row that belong together, counted from 1.
+    """Find the first frame and the first row that belong together, in files without steps.
 
-    Rows and frames must both be written at the end of equal intervals, as GPUMD does. `rows` (n,)
-    are the places of the energies (n,), from 0 up to the last row. The ratio of the two intervals
-    follows from the lengths of the files; it is (1, 1) unless the energies confirm it.
+    Rows and frames must both be written at the end of equal intervals, as GPUMD does. The ratio of
+    the two intervals follows from the lengths of the files.
+
+    Args:
+        rows: Row index of each energy, from 0 up to the last row, shape (n,).
+        energies_eV: Potential energy in these rows, shape (n,).
+
+    Returns:
+        The frame and the row, counted from 1; (1, 1) unless the energies confirm another pair.
     """
     frames_eV = _read_energies_eV(trajectory)
     if not len(frames_eV):
@@ -113,7 +124,9 @@ def match_intervals(trajectory: Trajectory, rows: Integers, energies_eV: Array) 
     frames = (rows + 1) // first_row * first_frame - 1
     is_paired = ((rows + 1) % first_row == 0) & (frames < len(frames_eV))
     misses_eV = np.abs(frames_eV[frames[is_paired]] - energies_eV[is_paired])
-    is_confirmed = len(misses_eV) > 2 and np.median(misses_eV) < _SAME * energies_eV.std()
+    is_confirmed = (
+        len(misses_eV) > 2 and np.median(misses_eV) < _ENERGY_TOLERANCE * energies_eV.std()
+    )
     return (first_frame, first_row) if is_confirmed else (1, 1)
 
 

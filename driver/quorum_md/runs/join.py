@@ -31,14 +31,22 @@ _ROUNDING_EV = 1e-6
 
 
 def pair_rows(run: Run, other: Rows) -> list[Integers]:
-    """Return the rows (m,) of a run and of another file that belong together.
+    """Match the frames of a run to the rows of another file.
 
-    Raises `QuorumError` if the steps of the run do not identify its frames.
+    Returns:
+        Indices (m,) into the run, and the indices (m,) of the matching rows of the other file.
+
+    Raises:
+        QuorumError: the steps of the run do not identify its frames.
     """
     stages = run.stages.stages
     if run.exchange or run.n_beads > 1 or (stages and not stages[-1].is_averaged):
-        cause = "exchanges replicas" if run.exchange else "has a later run with the same steps"
-        cause = "has several beads" if run.n_beads > 1 else cause
+        if run.n_beads > 1:
+            cause = "has several beads"
+        elif run.exchange:
+            cause = "exchanges replicas"
+        else:
+            cause = "has a later run with the same steps"
         raise QuorumError(
             f"{other.path}: cannot be joined by its steps, as {run.table.path} {cause}; record "
             "these numbers with the run itself"
@@ -53,7 +61,12 @@ def pair_rows(run: Run, other: Rows) -> list[Integers]:
 
 
 def add_column(run: Run, rows: Rows, column: Column) -> Run:
-    """Return the frames of a run that another file has, with a column of that file."""
+    """Add a column from another file to a run, keeping only the frames that this file has.
+
+    Args:
+        rows: The path, length and steps of the other file.
+        column: Its values, one for each of these rows.
+    """
     own, theirs = pair_rows(run, rows)
     joined = run.part(own).with_column(replace(column, values=column.values[theirs]))
     if np.ptp(joined.steps) < _LEAST_COVERED * np.ptp(run.steps):
@@ -71,7 +84,7 @@ class Members(NamedTuple):
 
 
 def add_members(run: Run, members: Members, driven_by: str | int | None) -> Run:
-    """Return the frames of a run that a file of members has, with these members.
+    """Add member energies from another file to a run, keeping only the frames that it has.
 
     Args:
         driven_by: "mean", a member, or the column of the run if another potential drove it. By
@@ -100,7 +113,12 @@ def add_members(run: Run, members: Members, driven_by: str | int | None) -> Run:
 
 
 def add_members_of_replicas(run: Run, files: Sequence[Members], driven_by: str | int | None) -> Run:
-    """Return a state of an exchange with the members in the scored frames of each replica."""
+    """Add member energies to one state of a replica exchange, from its replicas' scored frames.
+
+    Args:
+        files: The frames of each replica, which must have the keys step and replica.
+        driven_by: As in `add_members`.
+    """
     parts = []
     for members in files:
         column = members.scored and members.scored.table.get(REPLICA)
@@ -122,7 +140,7 @@ def add_members_of_replicas(run: Run, files: Sequence[Members], driven_by: str |
 
 
 def _add_frames(run: Run, scored: Run) -> Run:
-    """Give a run the positions, alarms, names and properties of its scored frames."""
+    """Give a run the trajectory, warnings, member names and properties of its scored frames."""
     path = scored.table.path
     if run.n_atoms not in (None, scored.n_atoms):
         raise QuorumError(

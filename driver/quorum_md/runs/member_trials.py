@@ -19,7 +19,7 @@ from ..base.reasons import Kind
 
 
 def rank_members(result: Reweighted, soft: Sequence[int]) -> list[int]:
-    """Return all members: in turn the farthest and the `soft` ones, the softest first."""
+    """Order all members for trial runs, alternating between the farthest and the `soft` ones."""
     far = np.argsort(-result.sigma_h, kind="stable").tolist()
     turns = chain.from_iterable(zip_longest(far, soft))
     return [*dict.fromkeys(member for member in turns if member is not None)]
@@ -28,9 +28,12 @@ def rank_members(result: Reweighted, soft: Sequence[int]) -> list[int]:
 def advise_trials(
     result: Reweighted, soft: Sequence[int], own_runs: Sequence[int], is_of_mean: bool
 ) -> Reweighted:
-    """Return an average whose reasons name the next few members to run, if there are more.
+    """Make the advice of a result name the next few members to run alone, if many are left.
 
-    `is_of_mean` says that the mean of separately trained members drove the run.
+    Args:
+        soft: Members under which a crystal may soften or melt, the softest first.
+        own_runs: Members that already have a run of their own.
+        is_of_mean: True if the mean of separately trained members drove the run.
     """
     left = [member for member in rank_members(result, soft) if member not in own_runs]
     if len(left) <= N_TRIAL_MEMBERS:
@@ -46,6 +49,9 @@ def advise_trials(
 
 
 def has_trials(result: Reweighted, soft: Sequence[int], own_runs: Sequence[int]) -> bool:
-    """Return whether enough members have runs, among them the farthest and the softest."""
+    """Return whether enough members have their own runs, among them the farthest and the softest.
+
+    The arguments are as in `advise_trials`.
+    """
     needed = {int(np.argmax(result.sigma_h)), *soft[:1]}
     return len(own_runs) >= N_TRIAL_MEMBERS and needed <= {*own_runs}

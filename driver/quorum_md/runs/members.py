@@ -10,7 +10,7 @@ from ..errors import warn
 from .run import Run
 
 # --------------------------------------------------------------------------------------------------
-# A run without the members that are copies of others, which would shrink its model error.
+# Drop members that are copies of others, since they would shrink the model error.
 
 _FEWEST_FRAMES = 20  # in fewer, rounded energies may be equal by chance
 _MOST_FRAMES = 200
@@ -59,10 +59,16 @@ _NEGLIGIBLE = 1e-3  # rounding over the change of a member's deviation from fram
 
 
 def restore_mark(energies_eV: Array, last_digit_eV: float) -> Array:
-    """The energies (n, K) with the mark of linear members that are nearest to rounded ones.
+    """Restore the linear relation that identifies linear members, where rounding has blurred it.
 
-    Their mean stays. They are returned unchanged if rounding does not explain the difference, as
-    for some of the members, or for those of several fits.
+    Args:
+        energies_eV: Member energies as they were printed, shape (n, K).
+        last_digit_eV: Size of the last printed digit.
+
+    Returns:
+        The nearest energies (n, K) that obey the relation, with the same mean in each frame. They
+        are unchanged if the difference is negligible, or if rounding does not explain it, as for a
+        subset of the members or for members of several fits.
     """
     n_frames, n_members = energies_eV.shape
     if n_members < 4 or n_frames < 2 or not np.isfinite(energies_eV).all():

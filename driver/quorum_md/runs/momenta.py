@@ -8,7 +8,7 @@ from typing import NamedTuple
 from ..averages.timeseries import variance_of_mean
 from ..base.arrays import Array
 
-_ALLOWED = 0.03  # a long time step changes the mean kinetic energy by this part
+_ALLOWED_FRACTION = 0.03  # a long time step changes the mean kinetic energy by this part
 _SIGMAS = 4.0
 ADVICE = "print the kinetic energy of all atoms (LAMMPS: ke; i-PI: kinetic_md and positions)"
 
@@ -20,8 +20,13 @@ class Momenta(NamedTuple):
     error_kB: float = 0.0
 
     def agrees_with(self, counted: Momenta, n_atoms: int) -> bool:
-        """Return whether a measurement fits a count, with or without the centre of mass."""
-        allowed_kB = _ALLOWED * counted.capacity_kB + _SIGMAS * self.error_kB + 1.5 / n_atoms
+        """Return whether this measured value fits the one `counted` from degrees of freedom.
+
+        The tolerance includes 1.5/`n_atoms`, as the centre of mass may or may not move.
+        """
+        allowed_kB = (
+            _ALLOWED_FRACTION * counted.capacity_kB + _SIGMAS * self.error_kB + 1.5 / n_atoms
+        )
         return abs(self.capacity_kB - counted.capacity_kB) <= allowed_kB
 
 
@@ -30,7 +35,12 @@ UNKNOWN = Momenta(math.nan, math.nan)
 
 
 def measure_momenta(kinetic_kT: Array, n_atoms: int) -> Momenta:
-    """Return the heat capacity by equipartition, from the kinetic energies (n,) of a run."""
+    """Estimate the heat capacity of the momenta per atom by equipartition.
+
+    Args:
+        kinetic_kT: Total kinetic energy of each frame over kT, shape (n,). The first tenth is
+            discarded.
+    """
     settled = kinetic_kT[len(kinetic_kT) // 10 :] / n_atoms
     if len(settled) < 2 or not 0 < settled.mean() < math.inf:
         return UNKNOWN
@@ -38,7 +48,7 @@ def measure_momenta(kinetic_kT: Array, n_atoms: int) -> Momenta:
 
 
 def describe_momenta(momenta: Momenta | None) -> str:
-    """Return the words for a note on a heat capacity; None is for a run that tells nothing."""
+    """Say for a note what the momenta add to a heat capacity; None assumes free atoms."""
     if momenta is None:
         return "classical momenta add 1.5 per atom, unless atoms are fixed or constrained"
     if math.isnan(momenta.capacity_kB):

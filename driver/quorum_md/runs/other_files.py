@@ -31,8 +31,10 @@ def read_members(path: PathLike, is_frames: bool, run: Run, unit: str, **options
     """Read the member energies in extended XYZ, in extras of i-PI or in a plain table.
 
     Args:
-        unit: that of the extras or the table.
-        options: keywords of `extxyz.load_run`.
+        is_frames: True if the file is extended XYZ.
+        run: The run to which the energies belong; it gives the temperature and the time step.
+        unit: Energy unit of the extras or the table.
+        options: Keywords of `extxyz.load_run`.
     """
     if not is_frames:
         steps, energies_eV = outputs.read_orientations(path, unit)
@@ -62,9 +64,14 @@ def _list_rows(frames: Run, run: Run) -> Rows:
 def join_column(
     run: Run, path: Path, is_frames: bool, column: str, name: str, timestep_fs: float | None
 ) -> Run:
-    """Return the frames of a run that a file has, with a `column` of the file under a new name.
+    """Add a column of another file to a run, keeping only the frames that this file has.
 
-    `timestep_fs` replaces that of the run, for a file with times.
+    Args:
+        path: Extended XYZ, a COLVAR file or a plain table.
+        is_frames: True if the file is extended XYZ.
+        column: Name of the column in the file.
+        name: Its new name in the run.
+        timestep_fs: Replaces the time step of the run, for a file with times.
     """
     head = read_head(path, "a table of numbers")
     if is_frames:

@@ -18,13 +18,13 @@ LEAST_FRAMES = 25.0  # different ones, each weighted by its repetitions
 
 
 def count_different(energies_eV: np.ndarray) -> float:
-    """Return Kish's effective number of the different frames in a series (n,)."""
+    """Return Kish's effective number of distinct frames, from their energies (n,)."""
     _, repetitions = np.unique(energies_eV, return_counts=True)
     return float(len(energies_eV) ** 2 / np.sum(repetitions**2))
 
 
 def judge_proposals(run: Run) -> Reason | None:
-    """Return the reason against a run whose chain of proposals sticks, if it is one."""
+    """Return a reason if too few of a surrogate's proposals were accepted in a run."""
     column = run.table.get(ACCEPTED)
     if column is None or len(run.steps) < 2:
         return None

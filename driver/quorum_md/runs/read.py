@@ -28,7 +28,7 @@ from .records import read_records
 from .run import Run
 
 _NUMBER = re.compile(r"[-+]?[\d.]+([eE][-+]?\d+)?")
-_NO_RUN = {  # why a kind of file holds no run
+_WHY_NO_RUN = {  # why a kind of file holds no run
     "deviations": "holds deviations of forces, not the energy of each member; write these with "
     "`compute pair` for every model (inputs/lammps/in.potentials), or use `quorum score`",
     "input": "is an input of LAMMPS; give the log of its run",
@@ -58,8 +58,15 @@ class Request:
 
 
 def kind_of(path: PathLike) -> str:
-    """Kind of a file: "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI",
-    "GPUMD", "torch-sim" or "unknown". Raises `QuorumError` if it cannot be read."""
+    """Recognise the format of a file from its name and its first lines.
+
+    Returns:
+        "record", "extxyz", "deviations" (of forces, as in model_devi.out), "LAMMPS" (a log),
+        "input" (of LAMMPS), "i-PI", "GPUMD", "torch-sim" or "unknown".
+
+    Raises:
+        QuorumError: the file cannot be read.
+    """
     name = COMPRESSION_SUFFIX.sub("", Path(path).name)
     by_name = name.startswith("log.") or name.endswith((".log", ".lammps"))
     head = read_head(path, "the output of a run")
@@ -93,7 +100,8 @@ def read_runs(request: Request) -> list[Run]:
     Raises `QuorumError` as the readers do, and for files or options that do not belong together.
     """
     request = _with_input(request)
-    files, name = request.files, request.files[0] if request.files else request.input_path
+    files = request.files
+    name = files[0] if files else request.input_path
     kind = kind_of(files[0]) if files else "i-PI"
     if kind == "record":
         others = *files[1:], *request.committee, request.input_path, request.temperature_K
@@ -104,8 +112,8 @@ def read_runs(request: Request) -> list[Run]:
         runs = read_records(files[0], discard=request.discard)
         return [extxyz.with_doubt_of_driving(run) for run in runs]
     kind = kind if request.input_path is None else "i-PI"
-    if kind in _NO_RUN:
-        raise QuorumError(f"{name}: {_NO_RUN[kind]}")
+    if kind in _WHY_NO_RUN:
+        raise QuorumError(f"{name}: {_WHY_NO_RUN[kind]}")
     if files and os.path.isfile(files[0]) and not os.path.getsize(files[0]):
         raise QuorumError(f"{name}: is empty; run longer, or give another file")
     if request.committee and read_head(request.committee[0], "members").startswith(b"ITEM:"):
@@ -198,9 +206,10 @@ def read_pool(
 
 
 def _systems(request: Request) -> list[Request]:
-    """A request for each system of an i-PI input, unless the file of one system is given.
+    """Expand a request into one for each system of an i-PI input.
 
-    The main log of `temper` stands for all its temperatures.
+    A request for the file of one system stays as it is. The main log of LAMMPS's `temper` stands
+    for all its temperatures.
     """
     request = _with_input(request)
     is_open = request.files and request.temperature_K is None and request.input_path is None
@@ -219,7 +228,7 @@ def _systems(request: Request) -> list[Request]:
 
 
 def _shared(run: Run, others: Sequence[Run]) -> float:
-    """Largest fraction of common steps at which a run has the same energies as another one.
+    """Return the largest fraction of common steps at which a run repeats another's energies.
 
     The first step is left out, as independent runs may begin with the same structure.
     """
@@ -236,17 +245,31 @@ def _shared(run: Run, others: Sequence[Run]) -> float:
 # --------------------------------------------------------------------------------------------------
 # Find the run in a folder, for commands that are given no file.
 
-_PACKED = [f"*.{kind}.{ending}" for kind in ("log", "extxyz") for ending in ("gz", "xz", "bz2")]
-_LIKELY = ("log.*", "*.log", "*.xml", "*.extxyz", *_PACKED, "*.h5", "*/records.h5", gpumd.INPUT)
+_COMPRESSED_PATTERNS = [
+    f"*.{kind}.{ending}" for kind in ("log", "extxyz") for ending in ("gz", "xz", "bz2")
+]
+_RUN_PATTERNS = (
+    "log.*",
+    "*.log",
+    "*.xml",
+    "*.extxyz",
+    *_COMPRESSED_PATTERNS,
+    "*.h5",
+    "*/records.h5",
+    gpumd.INPUT,
+)
 # words of which a file of each kind has at least one, if it holds a run
 _MARKS = {"extxyz": (MEMBERS,), "LAMMPS": ("Step", "Per MPI rank memory", "Loop time of")}
 _HEAD_CHARACTERS = 1 << 20
 
 
 def find_run() -> str:
-    """Path of the only run in the working folder: a log, i-PI input, record or scored
-    trajectory. Raises `QuorumError` if there is none, or several."""
-    files = dict.fromkeys(file for name in _LIKELY for file in sorted(Path().glob(name)))
+    """Return the path of the only run in the working folder.
+
+    A run is a log, an i-PI input, a record or a scored trajectory. Raises `QuorumError` if there is
+    none, or several.
+    """
+    files = dict.fromkeys(file for name in _RUN_PATTERNS for file in sorted(Path().glob(name)))
     runs = [str(file) for file in files if file.is_file() and _is_run(file)]
     # the main log of `temper` stands for log.lammps.0, log.lammps.1, …, and a file for its copy
     plain = {COMPRESSION_SUFFIX.sub("", run): run for run in sorted(runs, reverse=True)}

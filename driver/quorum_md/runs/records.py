@@ -64,7 +64,14 @@ SWAPS_PER_ATOM = "swaps_per_atom_"  # with an element: the column of its accepte
 
 
 def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
-    """All states of an exchange, with all their rows, and with their swaps and held atoms."""
+    """Complete the states of a replica exchange with what only their LAMMPS logs show.
+
+    This adds the swaps, fixed atoms, barostat settings and units of biases.
+
+    Args:
+        states: All states of the exchange, in order, before any rows are discarded.
+        folder: The folder of the record, which contains logs/.
+    """
     script = _read_script(folder, 0)
     if script.fixes:
         # the record states its temperatures itself
@@ -89,7 +96,8 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
     shape = traits_of(script) & {Trait.FIXED_SHAPE}
     states = [replace(run, traits=run.traits | shape) for run in states]
     history = make_history(
-        (run.steps, run.replicas, _own_counts(run) or count_swaps(run, script)) for run in states
+        (run.steps, run.replicas, _get_swap_counts(run) or count_swaps(run, script))
+        for run in states
     )
     if not history and Trait.SWAPS not in traits_of(script):
         return [*states]
@@ -100,8 +108,8 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
     ]
 
 
-def _doubt_unrehearsed(states: list[Run], folder: Path) -> list[Run]:
-    """Doubt an alloy without swaps, in a record whose replicas were never compared."""
+def _doubt_unchecked_replicas(states: list[Run], folder: Path) -> list[Run]:
+    """Doubt an alloy without swaps whose replicas were never checked for equal chemical order."""
     script = _read_script(folder, 0)
     n_types = max(script.n_types, len({*names_of_types(script)}))
     if n_types < 2 or Trait.SWAPS in states[0].traits:
@@ -122,13 +130,15 @@ def _read_script(folder: Path, state: int) -> Script:
 
 
 def _list_cell_constants(scripts: Sequence[Script]) -> dict[str, list[float]]:
-    """Return what no state's barostat changes, for each of the cells with which they began."""
+    """Return each cell property that the barostats conserve, with its value in each state."""
     motions = [describe_cell_motion(x) for x in scripts]
     cells_A = [np.array(x.cell_A) for x in scripts if x.cell_A]
     if not motions[0].free or any(x != motions[0] for x in motions):
         return {}
     constants = [list_cell_constants(motions[0], cell_A) for cell_A in cells_A]
-    return {name: [x[name] for x in constants] for own in constants[:1] for name in own}
+    if not constants:
+        return {}
+    return {name: [x[name] for x in constants] for name in constants[0]}
 
 
 def _list_stresses_bar(scripts: Sequence[Script], states: Sequence[Run]) -> dict[str, list[float]]:
@@ -144,7 +154,8 @@ def _list_stresses_bar(scripts: Sequence[Script], states: Sequence[Run]) -> dict
     return stresses_bar
 
 
-def _own_counts(run: Run) -> dict[str, Array]:
+def _get_swap_counts(run: Run) -> dict[str, Array]:
+    """Return the running counts (n,) of accepted swaps per atom in a record, by element."""
     columns = (x for x in run.table.columns if x.name.startswith(SWAPS_PER_ATOM))
     return {x.name.removeprefix(SWAPS_PER_ATOM): x.values for x in columns}
 
@@ -182,7 +193,7 @@ def write_records(
         for number, run in enumerate(runs):
             group = file.create_group(f"runs/{number}")
             group.attrs["folder"] = os.path.dirname(os.path.abspath(path))
-            _write(group, run)
+            _write_run(group, run)
         if more is not None:
             more(file)
     add_seal(content)
@@ -204,7 +215,7 @@ def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
                 [replace(run, exchange=str(path)) for run in runs], Path(path).parent
             )
             if "sampling" not in file["runs"][groups[0]].attrs:
-                runs = _doubt_unrehearsed(runs, Path(path).parent)
+                runs = _doubt_unchecked_replicas(runs, Path(path).parent)
     return [assemble(run, discard) for run in runs]
 
 
@@ -236,7 +247,7 @@ def open_record(path: PathLike) -> Iterator[h5py.File]:
         ) from error
 
 
-def _write(group: h5py.Group, run: Run) -> None:
+def _write_run(group: h5py.Group, run: Run) -> None:
     for name in ("temperature_K", "n_beads", "checked", "exchange", "damped"):
         group.attrs[name] = getattr(run, name)
     group.attrs["pressure_bar"] = np.nan if run.pressure_bar is None else run.pressure_bar
@@ -295,7 +306,7 @@ def _write(group: h5py.Group, run: Run) -> None:
 
 
 def write_dataset(group: h5py.Group, name: str, values: NDArray[Any], unit: str) -> None:
-    """Write a compressed dataset with its unit."""
+    """Write a compressed HDF5 dataset into a group, with the attribute "unit"."""
     created = group.create_dataset(name, data=values, compression=1, shuffle=True)  # gzip
     created.attrs["unit"] = unit
 
@@ -330,7 +341,8 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
     momenta = attributes.get("kinetic_heat_capacity")
     constant = attributes.get("constant_volume")
     # trajectories may have been moved together with the record
-    origin, folder = str(attributes.get("folder", ".")), Path(path).parent
+    origin = str(attributes.get("folder", "."))
+    folder = Path(path).parent
     trajectories = tuple(
         file if os.path.exists(file) else os.path.normpath(folder / os.path.relpath(file, origin))
         for file in texts("trajectories")

@@ -24,16 +24,17 @@ from ..base.reasons import Kind, Reason, doubted
 from ..migrations.pickles import Restorable
 from .swaps import Turnover, of_median_row, rank_turnover
 
-_OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
-_TRANSIENT = 0.5  # longest one, over the rest of the run
-_UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
-_UNSEEN_OF_BULK = 200.0  # the same for a run that may be a glass
-_WIDENING = 10.0  # over the number of independent frames, it is added to the factor of an error
+# Least numbers of independent frames
+_MIN_FRAMES_OF_SOLID = 15.0  # in the slowest column of a solid, which mostly oscillates
+_MIN_FRAMES_IF_MOTION_UNKNOWN = 50.0  # of an observable, if the run does not show how atoms move
+_MIN_FRAMES_IF_GLASSY = 200.0  # the same for a run that may be a glass
+_MAX_TRANSIENT_RATIO = 0.5  # length of the transient over that of the rest of the run
+_WIDENING = 10.0  # an error grows by a fraction of about this over the number of independent frames
 _LONG = 100.0  # independent frames from which errors are not widened
 LEAST_SWAPS = 1.0  # accepted for each atom
 _SWAPS_FOR_CELL = 0.2  # the cell depends less on the order
 # mean square displacements, in squared atomic spacings
-_PLATEAU = 0.15  # largest one of vibrations
+_PLATEAU = 0.15  # largest value that vibrations reach
 _GROWTH = 0.25  # largest relative change of a plateau from the first to the last quarter of a run
 _SIGNIFICANT = 4.0  # least such change, in standard errors; it is noisy for an element of few atoms
 LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
@@ -57,7 +58,14 @@ class Motion(NamedTuple):
 
 
 def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:
-    """Judge a mean square displacement (n,). Its origin may precede it, or be set anew."""
+    """Classify atoms as vibrating, creeping or flowing, by their mean square displacement.
+
+    Args:
+        name: The element or group of atoms, for messages.
+        displacements_A2: Mean square displacement in time order, shape (n,). Its time origin may
+            precede the series, or be reset within it.
+        volume_per_atom_A3: Its cube root is the atomic spacing, up to `LARGEST_SPACING_A`.
+    """
     squares = displacements_A2 / min(np.cbrt(volume_per_atom_A3), LARGEST_SPACING_A) ** 2
     parts = np.split(squares, 1 + np.flatnonzero(squares[1:] < 0.01 * squares[:-1]))
     moved = float(sum(part[-len(part) // 16 :].mean() - part[0] for part in parts))
@@ -84,7 +92,12 @@ def _measure_noise(squares: Array) -> float:
 def typical_motions(
     replicas: Integers, along: Callable[[int], tuple[Motion, ...]]
 ) -> tuple[Motion, ...]:
-    """The motions along the replica of the median row, among the rows (n,) of a state."""
+    """Return the motions of the median replica of a state, weighting replicas by their rows.
+
+    Args:
+        replicas: Replica number in each row of the state, shape (n,).
+        along: Gives the motions of the replica with a given number.
+    """
 
     def rank(motions: tuple[Motion, ...]) -> tuple[float, bool]:
         least = min((x.moved for x in motions if x.state == "creeps"), default=math.inf)
@@ -94,14 +107,23 @@ def typical_motions(
 
 
 def independent_frames(slow: Array, fast: Array) -> Array:
-    """(a,) independent frames of columns (n, a), less their parts that follow `fast` (n, b).
+    """Estimate the number of independent frames in each slow column.
 
     The autocorrelation is summed up to its first zero, so that an oscillation gains nothing.
+
+    Args:
+        slow: Time series to judge, shape (n, a).
+        fast: Time series such as temperature and pressure, shape (n, b). The part of `slow` that is
+            linear in them is removed first.
+
+    Returns:
+        The numbers of independent frames, shape (a,).
     """
     slow, fast = ((x - x.mean(axis=0)) / x.std(axis=0) for x in (slow, fast))
     rest = slow - fast @ np.linalg.lstsq(fast, slow, rcond=None)[0]
     rest = np.where(rest.std(axis=0) > 0.01, rest, slow)  # else only rounding errors are left
-    n = len(rest := block_means(rest, block_length(len(rest))))
+    rest = block_means(rest, block_length(len(rest)))
+    n = len(rest)
     covariances = np.fft.irfft(np.abs(np.fft.rfft(rest, 2 * n, axis=0)) ** 2, axis=0)[:n]
     sums = [x[: np.argmax(x <= 0)].sum() / max(x[0], 1e-300) for x in covariances.T]
     return np.asarray(n / np.maximum(1.0, 2 * np.array(sums) - 1))
@@ -147,23 +169,30 @@ class Relaxation(Restorable):
         return {motion.state for motion in self.motions} == {"flows"}
 
     def judged(self, result: _Judged, is_of_cell: bool = False) -> _Judged:
-        """A result with one reason on the length of the run at most, which names the steps needed.
+        """Add to a result at most one reason on the length of the run, with the steps needed.
 
-        `is_of_cell` says that the observable is a function of the cell. The sampling error of an
-        average is widened if the run has few independent frames.
+        The sampling error of an average is widened if the run has few independent frames. A
+        separate reason is added if swaps were not counted.
+
+        Args:
+            is_of_cell: True if the observable is a function of the cell, which needs fewer swaps.
         """
         own: list[Reason] = [x for x in result.reason_details if x.kind == Kind.SHORT_RUN]
         frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
-        result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
+        result = _widen_errors(result, np.fmin(frames, self.independent * self.n_runs))
         found = [*own, *self._shortfalls(is_of_cell)]
         # runs that disagree have few independent frames at any length
         is_average = (
             isinstance(result, Reweighted) and Kind.RUNS_DISAGREE not in result.reason_kinds
         )
         is_strict: bool = is_average and self.may_be_glass and not self.motions
-        unseen = [*self._unseen(frames, _UNSEEN_OF_BULK if is_strict else _UNSEEN)]
+        unseen = [
+            *self._unseen(
+                frames, _MIN_FRAMES_IF_GLASSY if is_strict else _MIN_FRAMES_IF_MOTION_UNKNOWN
+            )
+        ]
         if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
             result = doubted(result, _UNCOUNTED)
         if not (found or unseen):
@@ -177,7 +206,12 @@ class Relaxation(Restorable):
             advice += " in each run"
         if self.where and not (own or self.is_exchange):
             advice += f" at {self.where}"
-        instead = worst.advice if worst in unseen else "" if own else reason.advice
+        if worst in unseen:
+            instead = worst.advice
+        elif own:
+            instead = ""
+        else:
+            instead = reason.advice
         if instead:
             advice += f" ({instead})"
         others = [x for x in result.reason_details if x not in own]
@@ -185,7 +219,8 @@ class Relaxation(Restorable):
         return doubted(replace(result, reason_details=others), reason)
 
     def _shortfalls(self, is_of_cell: bool) -> Iterator[Reason]:
-        limit = _OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL
+        """Yield a reason for each failed test: correlation, transient, diffusion and swaps."""
+        limit = _MIN_FRAMES_OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL
         if self.independent < limit:
             fact = (
                 f"the slowest column, {self.slowest}, has only {self.independent:.1f} independent "
@@ -193,9 +228,12 @@ class Relaxation(Restorable):
             )
             yield Reason(Kind.SHORT_RUN, fact, shortfall=limit / self.independent)
         # it may also have left the right state, for one that it does not leave in time
-        if self.has_transient and (ratio := self.n_discarded_steps / self.n_steps) > _TRANSIENT:
+        if (
+            self.has_transient
+            and (ratio := self.n_discarded_steps / self.n_steps) > _MAX_TRANSIENT_RATIO
+        ):
             fact = f"the first {100 * ratio / (1 + ratio):.0f} % of the run differ from the rest"
-            yield Reason(Kind.SHORT_RUN, fact, shortfall=ratio / _TRANSIENT)
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=ratio / _MAX_TRANSIENT_RATIO)
         for name, state, moved, _ in self.motions:
             if state == "creeps":
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
@@ -216,6 +254,7 @@ class Relaxation(Restorable):
             yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
     def _unseen(self, frames: float, limit: float) -> Iterator[Reason]:
+        """Yield a reason if the atoms' motion is unknown and independent `frames` are too few."""
         if not self.shows_motion and frames < limit:
             fact = (
                 f"there are {frames:.0f} independent frames, and a run that does not show whether "
@@ -225,7 +264,7 @@ class Relaxation(Restorable):
             yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=limit / frames)
 
 
-def _widened(result: _Judged, n_independent: float) -> _Judged:
+def _widen_errors(result: _Judged, n_independent: float) -> _Judged:
     """Widen the sampling errors of an average over a short run, by 40 % at most.
 
     The runs that pass the limits narrowly are those that underestimate their correlation time.
@@ -241,9 +280,10 @@ def _widened(result: _Judged, n_independent: float) -> _Judged:
 
 
 def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
-    """The relaxation of runs of one state, which is that of their median row.
+    """Combine the relaxations of runs at one state, taking the run of median length as typical.
 
-    Runs that differ only in their seed share their transient, so that their lengths do not add.
+    The median is weighted by rows. Runs that differ only in their seed share their transient, so
+    that their lengths do not add.
     """
     parts = sorted(parts, key=lambda part: (part.n_steps, part.independent))
     rows = np.cumsum([part.n_rows for part in parts])
@@ -257,10 +297,12 @@ def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
 
 
 def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
-    """The relaxation of a pool, from the weight and the relaxation of each of its states.
+    """Choose the relaxation of a pool: that of the state which is furthest from relaxed.
 
-    It is that of the state which falls shortest among those that carry the weight: a run that has
-    not relaxed passes its bias on, however long the others are.
+    A run that has not relaxed passes its bias on, however long the others are.
+
+    Args:
+        states: Weight and relaxation of each state that contributes much to the pool.
     """
 
     def rank(state: tuple[float, Relaxation]) -> tuple[float, bool, float]:
@@ -272,6 +314,6 @@ def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
 
 
 def advice_in_steps(n_steps: float) -> str:
-    """The advice to run this long, rounded up to one significant digit."""
+    """Word the advice to run at least `n_steps` steps, rounded up to one significant digit."""
     unit = 10 ** int(math.log10(max(n_steps, 1.0)))
     return f"run longer, at least {math.ceil(n_steps / unit) * unit} steps"

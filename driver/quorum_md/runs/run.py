@@ -56,8 +56,8 @@ if TYPE_CHECKING:
 REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
-_RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
-_FOR_VERDICT = "c_motion"  # displacements whose names begin so are not averaged by default
+_MAX_RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
+_DIAGNOSTIC_PREFIX = "c_motion"  # displacements whose names begin so are not averaged by default
 _EDGES = ("Lx", "Ly", "Lz", "cell_h", "cell_abcABC")
 # the names that each program has for a column, with its field of `ColumnRoles`
 _COMMON_NAMES = {
@@ -65,8 +65,8 @@ _COMMON_NAMES = {
     **dict.fromkeys(("vol", "Volume", "volume"), "volume"),
     **dict.fromkeys(("temp", "Temp", "temperature"), "temperature"),
 }
-_OF_PAIRS = ("rdf", "coordination")  # sums over all atoms of an element
-_OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
+_PAIR_NAMES = ("rdf", "coordination")  # sums over all atoms of an element
+_CELL_NAMES = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
 
 
 @dataclass(frozen=True)
@@ -90,7 +90,7 @@ class Run(Restorable):
     notes: tuple[str, ...] = ()  # assumptions, and what was left out
     weights: FrameWeights | None = None  # set if frames are pooled, or a bias is removed
     bias_eV: Array | None = None  # (n,) energy of the removed bias
-    carried: bool = False  # reweighted from other temperatures, which momenta do not follow
+    carried: bool = False  # reweighted from other temperatures, which is invalid for momenta
     timestep_fs: float | None = None
     damped: bool = False  # a thermostat acts on each atom, and so slows its motion
     exchange: str = ""  # name of the replica exchange of which the run is a state
@@ -98,24 +98,24 @@ class Run(Restorable):
     trajectories: tuple[str, ...] = ()  # files with the positions of these frames, one per bead
     potentials: tuple[str, ...] = ()  # names of the members, if these have any
     doubts: tuple[Reason, ...] = ()  # signs that it did not sample the ensemble that it states
-    departures: tuple[Departure, ...] = ()  # stretches outside the data of its model
-    digests: tuple[str, ...] = ()  # marks of the runs that the frames are from; see `assemble`
+    departures: tuple[Departure, ...] = ()  # intervals in which its model extrapolated
+    digests: tuple[str, ...] = ()  # hashes that identify the source runs; see `assemble`
     # step at which the run began, before frames were discarded; its trajectory may begin earlier
     first_step: int | None = None
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
     traits: frozenset[Trait] = frozenset()
-    # held degrees of freedom, for each of which its temperature has ½kT added to the kinetic
-    # energy, as that of i-PI does; NaN if their number is not known
+    # Number of fixed degrees of freedom for which the printed temperature includes ½kT of kinetic
+    # energy each, as in i-PI; NaN if the number is not known.
     n_held: float = 0.0
-    swap_trials: float = np.inf  # in each step, if the input states them
-    relaxation: Relaxation | None = None  # of all its rows
+    swap_trials: float = np.inf  # attempted swaps per step, if the input states them
+    relaxation: Relaxation | None = None  # slow motions, judged from all rows
     # finds the masses of its atoms, which takes further files and is seldom needed
     masses: Callable[[], Masses] | None = field(default=None, compare=False)
     stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
     swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
     swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
-    moving_part: float = 1.0  # of the degrees of freedom that its column of temperature counts
+    moving_part: float = 1.0  # mobile fraction of the degrees of freedom in its temperature column
     # finds the units, elements and group of a dump in its log, if that has set up the system
     dump_facts: Callable[[str], DumpFacts] | None = field(default=None, compare=False)
     dump_steps: DumpSteps = field(default_factory=DumpSteps)
@@ -151,7 +151,7 @@ class Run(Restorable):
         return replace(ensemble.known_weights(np.ones(len(self.steps))), exchanges=exchanges)
 
     def require_energy(self, purpose: str) -> None:
-        """Raise `QuorumError` if the run has not printed its potential energy."""
+        """Raise `QuorumError` without a potential energy; `purpose` names what needs it."""
         if self.energy_problem:
             raise QuorumError(f"{self.table.path}: for {purpose}, {self.energy_problem}")
         if Trait.NO_ENERGY in self.traits:
@@ -163,7 +163,7 @@ class Run(Restorable):
 
     @property
     def fingerprints(self) -> Array:
-        """(n, m) numbers that tell its frames from those of other runs."""
+        """Numbers (n, m) that identify the frames, which are the energies or else all columns."""
         if Trait.NO_ENERGY in self.traits:
             return np.nan_to_num(np.column_stack([x.values for x in self.table.columns]))
         return self.energies_eV
@@ -183,14 +183,14 @@ class Run(Restorable):
 
     @property
     def replicas(self) -> Integers:
-        """(n,) the replica in each frame; 0 if the run does not say it."""
+        """Replica number (n,) of each frame; 0 if the run does not state it."""
         column = self.table.get(REPLICA)
         is_known = column and column.values.ndim == 1 and np.all(np.abs(column.values) < 2**31)
         return column.values.astype(np.int64) if column and is_known else np.zeros_like(self.steps)
 
     @property
     def stride(self) -> int:
-        """Most common distance between steps."""
+        """Most common number of steps between two frames."""
         return most_common_stride(self.steps)
 
     @property
@@ -200,18 +200,19 @@ class Run(Restorable):
 
     @property
     def kT_eV(self) -> float:
+        """Thermal energy at the temperature of the run."""
         return thermal_energy_eV(self.temperature_K)
 
     def with_note(self, note: str) -> Run:
-        """This run with one more note."""
+        """Return a copy of the run with one more note."""
         return replace(self, notes=(*self.notes, note))
 
     def with_column(self, column: Column) -> Run:
-        """This run with one more column, which has a value for each frame."""
+        """Return a copy of the run with one more column, which has a value for each frame."""
         return replace(self, table=replace(self.table, columns=[*self.table.columns, column]))
 
     def part(self, frames: slice | NDArray[np.intp]) -> Run:
-        """Select frames; raises `QuorumError` for pooled runs."""
+        """Select frames by a slice or by row indices; raises `QuorumError` for pooled runs."""
         every = np.arange(len(self.steps))
         if np.array_equal(every[frames], every):
             return self
@@ -234,19 +235,20 @@ class Run(Restorable):
     def average(
         self, observable: Observable, *, method: str = "auto", order: int = 1
     ) -> Reweighted:
-        """Average an observable; see `averages.reweight`."""
+        """Average an observable; `method` and `order` are as in `averages.reweight`."""
         if fluctuation := self.fluctuation(observable.name):
             fluctuation = fluctuation.over(observable.divisor)
             result = fluctuation.average(self, self.committee_run(), method, order)
         else:
-            result = self._averaged(reweight, observable, method, order)
-        return self._finished(self._without_samples(result, observable), observable)
+            result = self._estimate(reweight, observable, method, order)
+        return self._finish_result(self._reject_running_average(result, observable), observable)
 
     def fluctuation(self, name: str) -> Fluctuation | None:
-        """The observable of this name that follows from fluctuations, unless a column has it."""
+        """Return the fluctuation formula of this name; None if unknown or if a column has it."""
         return None if self.table.has(name) else fluctuation_named(name)
 
     def committee_run(self) -> ensemble.CommitteeRun:
+        """Bundle the member energies, driving potential and frame weights for `averages`."""
         run = ensemble.ensemble(self.energies_eV, self.kT_eV, self.reference, self.frame_weights)
         return replace(run, own_runs=self.own_runs)
 
@@ -258,20 +260,20 @@ class Run(Restorable):
         method: str = "auto",
         order: int = 1,
     ) -> tuple[Observable, Reweighted]:
-        """Compute a function of an average; see `averages.function_of_average`."""
+        """Return an observable and a result for f(⟨a⟩); see `averages.function_of_average`."""
         if self.fluctuation(observable.name):
             raise QuorumError(
                 f"--function: cannot be applied to {observable.name}; use `quorum combine`"
             )
         average = partial(function_of_average, function)
-        result, values = self._averaged(average, observable, method, order)
-        result = self._without_samples(result, observable)
+        result, values = self._estimate(average, observable, method, order)
+        result = self._reject_running_average(result, observable)
         name = name_function(function, observable.name)
         unit = str(getattr(function, "unit", ""))
         observable = replace(observable, name=name, unit=unit, values=values, axes=())
-        return observable, self._finished(result, observable)
+        return observable, self._finish_result(result, observable)
 
-    def _without_samples(self, result: Reweighted, observable: Observable) -> Reweighted:
+    def _reject_running_average(self, result: Reweighted, observable: Observable) -> Reweighted:
         """Make an average invalid if its column is a function of earlier frames."""
         if not is_one_of(observable.name, self.roles.accumulated):
             return result
@@ -285,10 +287,10 @@ class Run(Restorable):
         return overruled(result, reason)
 
     def origin(self, name: str, unit: str) -> Origin:
-        """The origin of a result from these frames."""
+        """Return the provenance (models and runs) of a result with this name and unit."""
         return Origin(name, unit, self.table.models, self.potentials, self.digests)
 
-    def _finished(self, result: Reweighted, observable: Observable) -> Reweighted:
+    def _finish_result(self, result: Reweighted, observable: Observable) -> Reweighted:
         """Give an average its origin, and add what is wrong with the whole run to its verdict."""
         unit = symbol(observable.unit, paired=observable.committee == "paired")
         axes = tuple(vars(axis) for axis in observable.axes)
@@ -316,9 +318,10 @@ class Run(Restorable):
         return doubted(result, *doubts)
 
     def doubts_on(self, name: str) -> list[Reason]:
-        """The reasons against an observable that follow from the set-up of the run."""
-        has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles.point_dipoles
-        # a column is of all atoms, whatever the trajectory has
+        """List the reasons against the named observable that follow from the run's set-up."""
+        has_members = self.energies_eV.shape[1] > 1
+        dipoles = self.roles.point_dipoles
+        # a column covers all atoms, even if the trajectory lacks some
         traits = self.traits - {Trait.SOME_ATOMS} if self.table.has(name) else self.traits
         doubts = [
             *self.doubts,
@@ -332,9 +335,9 @@ class Run(Restorable):
         return doubts
 
     def is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
-        """True for a function of the cell and, with `energy`, of the total energy."""
+        """Return whether an observable is a function of the cell or, with `energy`, the energy."""
         name, values, roles = observable.name, observable.values, self.roles
-        if name.partition(":")[0] in _OF_CELL or is_one_of(name, (roles.volume, *_EDGES)):
+        if name.partition(":")[0] in _CELL_NAMES or is_one_of(name, (roles.volume, *_EDGES)):
             return not observable.committee
         if self.fluctuation(name) or observable.doubts:
             return False
@@ -342,20 +345,19 @@ class Run(Restorable):
             column = self.table.get(name)
             return bool(energy and column and not column.committee)
         columns = [x.values for x in map(self.table.get, (roles.volume, *_EDGES)) if x]
-        if (
-            values.ndim > 1
-            or not columns
-            or not np.isfinite(terms := np.column_stack(columns)).all()
-        ):
+        if values.ndim > 1 or not columns:
+            return False
+        terms = np.column_stack(columns)
+        if not np.isfinite(terms).all():
             return False
         terms, values = terms - terms.mean(axis=0), values - values.mean()
         rest = values - terms @ np.linalg.lstsq(terms, values, rcond=None)[0]
         return bool(rest.std() < 0.05 * values.std())
 
-    def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
+    def _estimate(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values
         members = self.energies_eV.shape[1:] if observable.committee == "paired" else ()
-        is_of_all = self.is_of_bulk(observable) or observable.name.partition(":")[0] in _OF_PAIRS
+        is_of_all = self.is_of_bulk(observable) or observable.name.partition(":")[0] in _PAIR_NAMES
         try:
             # `reweight` checks the values too, but does not know the name of their column
             ensemble.finite(name, values, len(self.steps), *members, "…")
@@ -384,14 +386,14 @@ class Run(Restorable):
         return volume.values if is_liquid and volume and np.isfinite(volume.values).all() else None
 
     def names(self) -> list[str]:
-        """Columns to average by default: those that fluctuate, without copies of the energy."""
+        """List the columns to average by default, which fluctuate and do not copy the energy."""
         roles = self.roles
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = roles.momenta + roles.forces + roles.with_driving + roles.with_members
         others = tuple(name for name in others if name not in roles.inherited)  # the user's own
         others += counters + roles.no_observable + roles.accumulated
         others += roles.momenta if self.carried else ()
-        others += tuple(name for name in roles.displacements if name.startswith(_FOR_VERDICT))
+        others += tuple(name for name in roles.displacements if name.startswith(_DIAGNOSTIC_PREFIX))
         if Trait.MODE_TEMPERATURES in self.traits:  # only one kinetic energy is right then
             others = (*(x for x in others if x != "kinetic_cv"), "kinetic_td", "spring")
         names = []
@@ -415,7 +417,7 @@ class Run(Restorable):
         return list(dict.fromkeys(names))
 
     def _counts(self, column: Column) -> bool:
-        """True for a column that is a running count, such as the trials of swaps."""
+        """Return whether a column is a running count, such as the number of attempted swaps."""
         values = column.values
         if values.ndim > 1 or not (np.isfinite(values) & (values == np.rint(values))).all():
             return False
@@ -424,13 +426,13 @@ class Run(Restorable):
         return int((changes > 0).sum()) > 10 * int((changes < 0).sum())
 
     def left_out(self) -> list[str]:
-        """Columns that are not averaged by default, other than step and time."""
+        """List the columns that are not averaged by default, other than step and time."""
         chosen = {name for part in self.names() for name in (part, part.rpartition("[")[0])}
         columns = dict.fromkeys(column.name for column in self.table.columns)
         return [n for n in columns if n not in chosen and n.lower() not in ("step", "time")]
 
     def expand(self, name: str) -> list[str]:
-        """The components of a vector column that fluctuate, or the name itself."""
+        """List the fluctuating components of a vector column, or else the name itself."""
         # a program may write a vector as columns name[1], name[2]
         components = [c.name for c in self.table.columns if c.name.startswith(f"{name}[")]
         if self.fluctuation(name) or (components and not self.table.has(name)):
@@ -442,7 +444,7 @@ class Run(Restorable):
         return [part.name for part in parts if fluctuates(part)] or [parts[0].name]
 
     def observable(self, name: str, energy_unit: str | None = None) -> Observable:
-        """Values of a column in its own unit or, for an energy, in `energy_unit`.
+        """Return a column as an observable, in its own unit or, for an energy, in `energy_unit`.
 
         The potential energy is replaced by that of each member, also if it is part of the column.
         """
@@ -477,7 +479,8 @@ class Run(Restorable):
             factor, unit = own_eV / wanted_eV, energy_unit
         if column.name == self.roles.driving and own_eV is not None:
             # `factor` converts the column's unit to `energy_unit`, `own_eV` converts it to eV
-            scale, several = factor / own_eV, self.energies_eV.shape[1] > 1
+            scale = factor / own_eV
+            several = self.energies_eV.shape[1] > 1
             note = f"{column.name}: the average of each member's own energy" if several else ""
             energies = self.energies_eV if scale == 1 else self.energies_eV * scale
             return Observable(column.name, unit, energies, "paired", note, details=(note,))
@@ -512,28 +515,30 @@ class Run(Restorable):
         return replace(observable, note="\n".join(notes), doubts=(*doubts,), details=details)
 
     def is_of_driving(self, column: Column, share: float | None = None) -> bool:
-        """True if a column depends on the driving potential's forces or on parts of its energy.
-        Another potential would give other values in the same frames."""
+        """Return whether a column depends on forces or energy terms of the driving potential.
+
+        Another potential would give other values. `share` is the result of `Run.share`, if known.
+        """
         share = self.share(column) if share is None else share
         holds = is_one_of(column.name, self.roles.with_driving + self.roles.with_members)
         has_forces = is_one_of(column.name, self.roles.forces)
         return (has_forces and (holds or not share)) or (holds and not share)
 
     def _written_eV(self) -> Array:
-        """(n,) potential energy as the run wrote it, including any bias that was removed later."""
+        """Return the potential energy (n,) as the run wrote it, with any bias removed later."""
         column = self.table.get(self.roles.driving)
         if column and (unit_eV := self.unit_eV(column)):
             return unit_eV * column.values
         return ensemble.reference_energies(self.energies_eV, self.reference)
 
     def unit_eV(self, column: Column) -> float | None:
-        """Unit of a column in eV; None if it is not an energy."""
+        """Return the unit of a column in eV; None if the column is not an energy."""
         ambiguous = column.unit in ("atomic_unit", "kelvin")  # units of other quantities too
         known = not ambiguous or is_one_of(column.name, self.roles.energies)
         return energy_unit_eV(column.unit) if known else None
 
     def share(self, column: Column) -> float:
-        """Derivative of a column with respect to the potential energy, in its unit per eV.
+        """Return the derivative of a column by the potential energy, in its unit per eV.
 
         For columns of unknown meaning it is fitted: a copy of the energy, an energy per atom, or a
         sum with the kinetic energy or PV is a linear function of energy, temperature and volume.
@@ -561,14 +566,15 @@ class Run(Restorable):
         if not (np.isfinite(scaled).all() and np.isfinite(values).all()):
             return 0.0
         slopes = np.linalg.lstsq(scaled, values, rcond=None)[0]
-        if not np.std(values - scaled @ slopes) < _RESIDUAL * abs(slopes[0]):
+        if not np.std(values - scaled @ slopes) < _MAX_RESIDUAL * abs(slopes[0]):
             return 0.0
         slope = float(slopes[0] / max(terms[0].std(), 1e-300))
         # accept only 1/N, as for an energy per atom; other slopes are physical correlations
         for unit in [unit_eV] if unit_eV else dict.fromkeys(ENERGY_EV.values()):
             divisor = 1 / (abs(slope) * unit)
-            if round(divisor) and abs(divisor - round(divisor)) <= max(0.01, _RESIDUAL * divisor):
-                return float(np.copysign(1 / (round(divisor) * unit), slope))
+            nearest = round(divisor)
+            if nearest and abs(divisor - nearest) <= max(0.01, _MAX_RESIDUAL * divisor):
+                return float(np.copysign(1 / (nearest * unit), slope))
         return 0.0
 
     def reweight(self, name: str, *, method: str = "auto", order: int = 1) -> Reweighted:
@@ -576,7 +582,7 @@ class Run(Restorable):
         return self.average(self.observable(name), method=method, order=order)
 
     def _column(self, name: str) -> Column:
-        """A column, or one component of a vector."""
+        """Look up a column, or one component of a vector column such as "cell_h[0]"."""
         if not self.table.has(name) and name in _COMMON_NAMES:
             own = getattr(self.roles, _COMMON_NAMES[name])
             name = own if self.table.has(own) else name
@@ -594,7 +600,7 @@ class Run(Restorable):
 
 
 def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
-    """The replica exchanges among concatenated runs, for `FrameWeights.exchanges`."""
+    """Find the replica exchanges among concatenated runs, for `FrameWeights.exchanges`."""
     columns = [run.table.get(REPLICA) for run in runs]
     replicas = [None if column is None else column.values for column in columns]
     names, steps = [run.exchange for run in runs], [run.steps for run in runs]
@@ -602,7 +608,7 @@ def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
 
 
 def volumes_A3(run: Run) -> Array:
-    """(n,) volumes of the frames; raises `QuorumError` without them, or for an unknown unit."""
+    """Return the cell volumes (n,); raises `QuorumError` without them, or for an unknown unit."""
     return converted(run.table, run.roles.volume, "volume")
 
 
@@ -618,11 +624,12 @@ def name_function(function: Callable[[Any], Any], argument: str) -> str:
 
 
 def rms(values: Array) -> float:
+    """Return the root mean square of all elements."""
     return float(np.sqrt(np.mean(values**2)))
 
 
 def most_common_stride(steps: Integers) -> int:
-    """Most common distance between steps; 1 if there is only one step."""
+    """Return the most common difference between consecutive steps; 1 for a single step."""
     if len(steps) < 2:
         return 1
     distances, counts = np.unique(np.diff(steps), return_counts=True)

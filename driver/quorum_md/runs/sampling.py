@@ -66,6 +66,7 @@ class Sampling(Restorable):
         return self.has_momenta and not (self.states_thermostat or is_vouched)
 
     def as_json(self) -> str:
+        """Encode the description for a record, with the version of its format."""
         return json.dumps({"version": _VERSION, **asdict(self)})
 
     @classmethod
@@ -88,7 +89,7 @@ class Sampling(Restorable):
 
 
 def find_edges(table: Table) -> dict[str, Column]:
-    """Return the lengths of the edges that a table has, by their names in `EDGES`."""
+    """Return the columns with the lengths of the cell's edges, keyed by "x", "y" and "z"."""
     lengths = [table.get(f"L{edge}") or table.get(f"l{edge}") for edge in EDGES]
     if cell := table.get("cell_h") or table.get("cell_abcABC"):
         lengths = [replace(cell, values=values) for values in cell.values.T[:3]]
@@ -96,9 +97,10 @@ def find_edges(table: Table) -> dict[str, Column]:
 
 
 def find_fixed_edges(sampling: Sampling, table: Table, pressures: Collection[str]) -> str:
-    """Return the edges that a run held fixed, by its description and by its columns.
+    """Return the edges that a run kept fixed, such as "xy", by its description and its columns.
 
-    `pressures` are its `ColumnRoles.pressures`, which name the free edges in earlier records.
+    Args:
+        pressures: The run's `ColumnRoles.pressures`, which name the free edges in earlier records.
     """
     fixed = {edge for edge, column in find_edges(table).items() if not fluctuates(column)}
     if free := {edge for edge in EDGES if f"P{edge}{edge}" in pressures}:

@@ -51,7 +51,10 @@ class _Crystal(Run, Protocol):
 
 
 def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
-    """Return an average with a reason that names the members whose softening would change it."""
+    """Add a doubt to an average that names the members under which a crystal may soften or melt.
+
+    The advice also says which members to run alone next. `committee` is `run.committee_run()`.
+    """
     soft = find_soft_members(run, committee, result)
     is_of_mean = run.reference_name == "mean" and not committee.is_linear
     result = _add_soft(run, committee, result, soft)
@@ -61,6 +64,7 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
 def _add_soft(
     run: _Crystal, committee: CommitteeRun, result: Reweighted, soft: list[int]
 ) -> Reweighted:
+    """Add a doubt that names the `soft` members, merged with any doubt on far members."""
     members = [k for k in soft if k not in committee.own_runs]
     earlier = [x for x in result.reason_details if x.kind == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
@@ -86,7 +90,11 @@ def _add_soft(
 
 
 def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> list[int]:
-    """Return the members whose gain of entropy exceeds the crystal's margin, the largest first."""
+    """List the members whose gain of entropy exceeds the crystal's margin, the largest gain first.
+
+    The list is empty for linear members, liquids and small boxes, and if melting would not matter
+    for the average `result`. `committee` is `run.committee_run()`.
+    """
     if committee.is_linear or not _may_soften(run, result):
         return []
     rows = select_heaviest_run(committee)

@@ -48,28 +48,35 @@ class Stages(Restorable):
     stages: tuple[Stage, ...] = ()
 
     def as_json(self) -> str:
+        """Encode the stages for a record."""
         return json.dumps(asdict(self))
 
     @classmethod
     def from_json(cls, text: str) -> Stages:
+        """Read the text of `as_json`; "{}" gives no stages."""
         return cls(tuple(Stage(**stage) for stage in json.loads(text).get("stages", ())))
 
     def select_frames(self, trajectory: Trajectory) -> Trajectory:
-        """A trajectory without the frames of other stages; raises `QuorumError` if these cannot be
-        told from the averaged ones."""
+        """Return a trajectory without the frames of the stages that are not averaged.
+
+        Raises `QuorumError` if these cannot be told from the averaged frames.
+        """
         if not self.stages or trajectory.places is not None:
             return trajectory
         places = self._find_places(trajectory.path, is_shared=False)
         return trajectory.with_places(places) if places else trajectory
 
     def check_shared(self, path: str) -> None:
-        """Raise `QuorumError` if a file that is given for several runs is not named in the log, and
-        lacks the frames of some stages."""
+        """Check a trajectory file that is given for several runs.
+
+        Raises `QuorumError` if the log does not name the file, and it lacks the frames of some
+        stages.
+        """
         if self.stages and not self._find_writers(path):
             self._find_places(path, is_shared=True)
 
     def _find_places(self, path: str, is_shared: bool) -> list[range]:
-        """The places of the averaged stages' frames in a file; empty if all may be read."""
+        """Return the index ranges of the averaged stages' frames; empty if all may be read."""
         own = [stage for stage in self.stages if stage.is_averaged][-1]
         named = self._find_writers(path)
         writers = named or [x for x in self.stages if x.has_dump] or [*self.stages]
@@ -100,13 +107,13 @@ class Stages(Restorable):
         )
 
     def _find_writers(self, path: str) -> list[Stage]:
-        """The stages whose frames a file has; none if the log names no such file."""
+        """Return the stages that wrote to a file; none if the log names no such file."""
         best = find_names(path, {file for stage in self.stages for file in stage.files})
         return [stage for stage in self.stages if len(best) == 1 and best[0] in stage.files]
 
 
 def find_names(path: str, files: Iterable[str]) -> list[str]:
-    """Return those names of dumps in a log that fit a file best."""
+    """Return the names among `files`, the dumps in a log, that best match the end of `path`."""
     given = split_path(str(Path(path).absolute()))
     # files may have been moved, so the ends of the paths are compared
     ranks = {}
@@ -121,7 +128,7 @@ def find_names(path: str, files: Iterable[str]) -> list[str]:
 
 
 def split_path(path: str) -> list[str]:
-    """The folders and the name of a file, without the ending of a compression."""
+    """Split a path into folders and name, without ".." and without a suffix of compression."""
     return [part for part in Path(COMPRESSION_SUFFIX.sub("", path)).parts if part != ".."]
 
 
@@ -133,8 +140,11 @@ def list_steps(path: str) -> list[int]:
 
 
 def _find_branches(path: str) -> list[tuple[int, range]]:
-    """The first step and the places in the file of each sequence of frames whose steps do not go
-    back. Empty for a file without steps."""
+    """Split the frames of a file where their steps go back.
+
+    Returns:
+        The first step and the range of frame indices of each part; empty for a file without steps.
+    """
     steps = list_steps(path)
     if not steps:
         return []
@@ -157,10 +167,12 @@ class DumpSteps(Restorable):
     by_file: Mapping[str, Sequence[range]] = field(default_factory=dict)  # as the log names it
 
     def as_json(self) -> str:
+        """Encode the ranges of steps for a record, each as [start, stop, step]."""
         return json.dumps(self.by_file, default=lambda x: [x.start, x.stop, x.step])
 
     @classmethod
     def from_json(cls, text: str) -> DumpSteps:
+        """Read the text of `as_json`."""
         return cls({file: [range(*x) for x in spans] for file, spans in json.loads(text).items()})
 
     def select_frames(self, files: list[Trajectory], averaged: Integers) -> list[Trajectory]:

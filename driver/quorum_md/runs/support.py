@@ -37,7 +37,7 @@ class Unsupported(NamedTuple):
     remedy: str = "run without it"
 
     def is_among(self, names: Iterable[str]) -> bool:
-        """Return whether some names have that of this setting, in any letter case."""
+        """Return whether `names` include this setting, ignoring letter case and angle brackets."""
         return self.name.lower() in {name.strip("<>").lower() for name in names}
 
     def make_reason(self) -> Reason:

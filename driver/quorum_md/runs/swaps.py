@@ -51,7 +51,12 @@ class SwapHistory(Restorable):
     per_atom: Array  # (n, E) swaps in the interval, over the atoms of the element
 
     def turnover(self, steps: Integers, replicas: Integers) -> Turnover:
-        """The turnover while a state wrote rows (m,), along the replica of its median row."""
+        """Count the swaps per atom of the least swapped element, in a state's median replica.
+
+        Args:
+            steps: Steps of the state's rows, shape (m,). Only swaps in their range count.
+            replicas: Replica number in each of these rows, shape (m,).
+        """
         is_during = (steps.min() < self.steps) & (self.steps <= steps.max())
 
         def along(replica: int) -> Turnover:
@@ -62,24 +67,33 @@ class SwapHistory(Restorable):
 
 
 def rank_turnover(turnover: Turnover) -> float:
-    """The key by which turnovers are sorted; one that is not counted comes first."""
+    """Return the sort key of a turnover: its swaps per atom, or −1 if they were not counted."""
     return -1.0 if math.isnan(turnover.per_atom) else turnover.per_atom
 
 
 def of_median_row(replicas: Integers, along: Callable[[int], _T], key: Callable[[_T], Any]) -> _T:
-    """The median, by `key`, of a property of the replicas (n,) that a state has in its rows."""
+    """Return the median of a property over replicas, each weighted by its number of rows.
+
+    Args:
+        replicas: Replica number in each row of a state, shape (n,).
+        along: Gives the property of the replica with a given number.
+        key: Gives the sort key of a property.
+    """
     numbers, n_rows = np.unique(replicas, return_counts=True)
     found = sorted(zip(map(along, numbers), n_rows, strict=True), key=lambda x: key(x[0]))
-    return found[int(np.searchsorted(np.cumsum([n for _, n in found]), len(replicas) / 2))][0]
+    cumulative_rows = np.cumsum([n for _, n in found])
+    median = int(np.searchsorted(cumulative_rows, len(replicas) / 2))
+    return found[median][0]
 
 
 def make_history(
     chains: Iterable[tuple[Integers, Integers, Mapping[str, Array]]],
 ) -> SwapHistory | None:
-    """Join chains of swaps; None if none has counts.
+    """Convert running counts of accepted swaps into a history; None if there are no counts.
 
-    Each has the steps (n,) and replicas (n,) of its rows, and the running counts per atom (n,) of
-    each element.
+    Args:
+        chains: For each run or state, the steps (n,) and replicas (n,) of its rows, and the running
+            counts per atom (n,) by element.
     """
     counted = [chain for chain in chains if chain[2]]
     if not counted:
@@ -95,10 +109,13 @@ def make_history(
 
 
 def find_rarest(per_atom: Mapping[str, float], swapping: Sequence[str]) -> Turnover:
-    """The turnover of a trajectory, from the changes of all its elements.
+    """Find the least swapped element of a trajectory among those that may swap.
 
-    `swapping` are those that may swap, or empty for all. If the run has other names for them, they
-    are taken to be the ones that changed most.
+    Args:
+        per_atom: Changes of element per atom, for each element of the trajectory.
+        swapping: The elements that may swap, or empty for all. If the run has other names for them,
+            they are taken to be the ones that changed most.
     """
     ranked = sorted((Turnover(n, name) for name, n in per_atom.items()), reverse=True)
-    return min([x for x in ranked if x.element in swapping] or ranked[: len(swapping) or None])
+    named = [x for x in ranked if x.element in swapping]
+    return min(named or ranked[: len(swapping) or None])

@@ -25,7 +25,7 @@ CANONICAL_KEY = "canonical_temperature"
 # Largest part of a model error that may come from the fluctuations of energy and volume.
 # Berendsen's thermostat about halves that part.
 _HARMLESS_PART = 0.2
-_UNSEEN_FLUCTUATIONS = Reason(
+_UNKNOWN_THERMOSTAT = Reason(
     Kind.UNSUPPORTED,
     "it needs canonical fluctuations, but the run has neither its input nor kinetic energies",
     "write the momenta into its frames, or score them beside their log or input, or give "
@@ -51,7 +51,12 @@ class _Weighted(Run, Protocol):
 def doubt_unseen_thermostat(
     run: _Weighted, observable: Observable, result: Reweighted
 ) -> Iterator[Reason]:
-    """Yield a reason if a result needs canonical fluctuations, and nothing shows them."""
+    """Yield a reason if a result needs a canonical thermostat, but the run does not show one.
+
+    `result` is the average of `observable`. It needs canonical fluctuations if it is reweighted to
+    another temperature or freed of a bias, follows from a fluctuation formula, or owes much of its
+    model error to the fluctuations of energy and volume.
+    """
     if not run.sampling.hides_thermostat or _shows_ensemble(run):
         return
     is_reweighted = run.carried or run.bias_eV is not None
@@ -60,7 +65,7 @@ def doubt_unseen_thermostat(
         or run.fluctuation(observable.name)
         or _has_thermal_part(run, observable, result)
     ):
-        yield _UNSEEN_FLUCTUATIONS
+        yield _UNKNOWN_THERMOSTAT
 
 
 def _shows_ensemble(run: Run) -> bool:
