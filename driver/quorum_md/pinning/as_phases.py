@@ -46,10 +46,17 @@ def convert_to_phases(file: PinFile, folder: Path, **tables: Any) -> PhasesFile:
 
 
 def find_crystal(file: PinFile, folder: Path, world: Any, began: float | None = None) -> PinFile:
-    """Return a run file with the crystal of its formula that has the lowest enthalpy at rest.
+    """Return the run file with the crystal that has the lowest enthalpy at rest for its formula.
 
-    All ranks share the search, unless the `folder` has its result. Raises `OutOfTime` as
-    `phases.find_phases` does.
+    A file without [search] is returned as it is.
+
+    Args:
+        folder: the output folder of the search, which is skipped if its result is there.
+        world: the MPI communicator, all of whose ranks share the search.
+        began: the start of the batch job by `time.monotonic`, for the time limit.
+
+    Raises:
+        OutOfTime: as `phases.find_phases` does.
     """
     settings = file.settings
     if not settings.search.formula:

@@ -47,7 +47,7 @@ class WallEffect(Restorable):
 
 
 def measure_walls(run: Job) -> WallEffect | None:
-    """Return the effect of the walls of an equilibrated run; None if it has none."""
+    """Estimate how the walls shift ⟨Q⟩ in an equilibrated run; None if it has no walls."""
     if not run.n_walls:
         return None
     table = np.array([run[name] for name in name_wall_columns(run.n_walls)]).T
@@ -85,7 +85,12 @@ SAME = 1e-3  # compositions that differ by less are equal
 
 
 def equilibrated(job: Job, discard: str | float = "auto") -> Job:
-    """Discard the equilibration: "auto" (by Q, energy, volume), a number of rows, or a fraction."""
+    """Return a job without its equilibration; one with under `FEWEST_FRAMES` rows is kept whole.
+
+    Args:
+        discard: the number or fraction of rows to drop, or "auto" to detect the equilibration in Q,
+            energy and volume.
+    """
     if job.n_frames < FEWEST_FRAMES:
         return job
     series = (job[name] for name in ("q", "potential_eV", "volume_A3"))
@@ -104,7 +109,7 @@ class Mean(Restorable):
 
 
 def mean_of(series: Array) -> Mean:
-    """The mean of one correlated series (n,)."""
+    """Return the mean of a correlated series (n_frames,), with its standard error."""
     error2, variance = float(variance_of_mean(series)), float(series.var(ddof=1))
     # every frame of a constant counts as independent
     independent = variance / error2 if error2 > 0 else float(len(series))
@@ -112,7 +117,13 @@ def mean_of(series: Array) -> Mean:
 
 
 def block_averages(series: Array, n_blocks: int) -> tuple[Array, Array]:
-    """Means and errors of equal blocks of 16 rows or more; leftover rows at the start are cut."""
+    """Average a series (n_frames,) in at most `n_blocks` equal blocks.
+
+    Fewer blocks are taken if they would have under 16 rows. Leftover rows are cut from the start.
+
+    Returns:
+        The mean of each block and its standard error, in the unit of the series.
+    """
     n_blocks = max(1, min(n_blocks, len(series) // 16))
     length = len(series) // n_blocks
     parts = series[len(series) - n_blocks * length :].reshape(n_blocks, length).T
@@ -132,7 +143,7 @@ class Bulk(Restorable):
 
 
 def bulk(job: Job, discard: str | float = "auto") -> Bulk:
-    """Average a bulk run; `discard` as in `equilibrated`."""
+    """Average a bulk solid or liquid after its equilibration; see `equilibrated` for `discard`."""
     run = equilibrated(job, discard)
     series = (run["potential_eV"], run.enthalpy_eV, run["volume_A3"])
     energy, enthalpy, volume = (mean_of(total / job.n_atoms) for total in series)
@@ -149,7 +160,7 @@ class Fusion(Restorable):
     dT_over_T_dP: Mean
 
     def moved(self, enthalpy_eV: Mean, volume_A3: Mean) -> Fusion:
-        """Return the changes on melting with independent corrections added."""
+        """Return a copy with corrections per atom added to Δh and Δv, as independent errors."""
         h, v = (
             Mean(own.value + more.value, float(np.hypot(own.error, more.error)))
             for own, more in ((self.enthalpy_eV, enthalpy_eV), (self.volume_A3, volume_A3))
@@ -160,7 +171,10 @@ class Fusion(Restorable):
 
 
 def _centre(series: Callable[[Job], Array], run: Job) -> Array:
-    """Return a series of a run, whose mean is that under the committee's mean potential."""
+    """Return the quantity `series(run)`, corrected to average as under the committee's mean.
+
+    The correction is needed only if a single member or a script has driven the run.
+    """
     if not run.needs_centring:
         return series(run)
     of_mean = replace(run, columns=run.columns | {"potential_eV": run.members_eV.mean(axis=1)})
@@ -168,7 +182,12 @@ def _centre(series: Callable[[Job], Array], run: Job) -> Array:
 
 
 def fusion(solid: Bulk, melt: list[tuple[Bulk, float]]) -> Fusion:
-    """Melt minus crystal. The melt is a sum of bulk liquids with shares that add up to 1."""
+    """Compute the changes of enthalpy and volume per atom on melting (melt minus crystal).
+
+    Args:
+        solid: the bulk crystal.
+        melt: bulk liquids with their coefficients in a linear combination. These add up to 1.
+    """
 
     def difference(series: Callable[[Job], Array]) -> Mean:
         """Difference per atom of a quantity that is given for the whole box."""
@@ -193,25 +212,37 @@ def fusion(solid: Bulk, melt: list[tuple[Bulk, float]]) -> Fusion:
 
 
 def first_fraction(job: Job) -> float:
-    """Fraction of the first element of the system in the box."""
+    """Return the atomic fraction of the potential's first element in the box of a job."""
     return job.counts.get(job.elements[0], 0) / job.n_atoms
 
 
 def alike(one: Job, other: Job) -> bool:
-    """True if two boxes have the same composition."""
+    """Return whether the boxes of two jobs have the same fraction of the first element."""
     return abs(first_fraction(one) - first_fraction(other)) < SAME
 
 
 def melt_fraction(box: Job, solid: Job, fraction: float) -> float:
-    """Fraction of the first element in the melt, when `fraction` of the box is crystal."""
+    """Return the fraction of the first element in the melt of a two-phase box.
+
+    Args:
+        box: the pinned job, which gives the overall composition.
+        solid: the bulk solid, which gives the composition of the crystal.
+        fraction: the fraction of the atoms of the box that are crystal.
+    """
     return float((first_fraction(box) - fraction * first_fraction(solid)) / (1 - fraction))
 
 
 def stiffening(box: Job, solid: Job, fraction: float, delta_q: float) -> float:
-    """d²G/dQ² in eV of an ideal melt that changes as the crystal grows.
+    """Return the curvature d²G/dQ² in eV that arises as the growing crystal changes the melt.
 
-    When a further part df of the box crystallises, x changes by dx = (x − x_s)/(1 − f) df, and Δμ
-    by kT (x − x_s)/[x (1 − x)] dx.
+    The melt is taken as an ideal solution. When a further fraction df of the box crystallises, x
+    changes by dx = (x − x_s)/(1 − f) df, and Δμ by kT (x − x_s)/[x (1 − x)] dx.
+
+    Args:
+        box: the pinned job.
+        solid: the bulk solid.
+        fraction: the fraction f of the box that is crystal.
+        delta_q: Q of the solid minus Q of the liquid.
     """
     if box.liquid_fraction is None or not 0 < fraction < 1:
         return 0.0
@@ -223,12 +254,16 @@ def stiffening(box: Job, solid: Job, fraction: float, delta_q: float) -> float:
 
 
 def parabola(fractions: Sequence[float], at: list[float]) -> Array | None:
-    """Shares (n,) of melts in a linear combination of the coefficients of a fitted parabola.
+    """Return the weights of bulk melts that give a slope or tangent of a parabola in composition.
 
     Args:
-        fractions: (n,) compositions of the bulk melts. With fewer than three the result is None.
-        at: factors of the coefficients, highest power first: [2x, 1, 0] for the slope at x,
-            [x² + 2x (x_s − x), x_s, 1] for the tangent at x, taken at x_s.
+        fractions: compositions of the bulk melts, shape (n_melts,).
+        at: factors of the parabola's coefficients, highest power first: [2x, 1, 0] for the slope at
+            x, [x² + 2x (x_s − x), x_s, 1] for the tangent at x, taken at x_s.
+
+    Returns:
+        Weights (n_melts,) to multiply with any average of the melts, for its least-squares
+        parabola; None with fewer than three different compositions.
     """
     if len(np.unique(fractions)) < 3:
         return None
@@ -241,9 +276,16 @@ def parabola(fractions: Sequence[float], at: list[float]) -> Array | None:
 
 
 def phases_in_box(box: Job, solid: Bulk, liquid: Bulk, melts: Sequence[Bulk]) -> tuple[Bulk, Bulk]:
-    """Solid and liquid with the averages that they have in a box of given numbers of atoms.
+    """Return solid and liquid with the averages that they have in a box of fixed composition.
 
-    If melt and crystal differ in composition, energies are NaN without melts of three compositions.
+    If melt and crystal differ in composition, energy, enthalpy and volume are shifted along the
+    slope of the melts. Without melts of three compositions, energy and enthalpy are then NaN.
+
+    Args:
+        box: the job whose numbers of atoms are fixed.
+        solid: the bulk crystal.
+        liquid: the bulk melt of the nominal composition.
+        melts: the bulk melts of all compositions at this temperature.
     """
     if alike(solid.job, liquid.job):
         return solid, liquid
@@ -298,7 +340,13 @@ class PinnedRun(Restorable):
 
 
 def pinned_run(run: Job, solid: Bulk, liquid: Bulk) -> PinnedRun:
-    """Δμ from an equilibrated run. Q must tell the two phases apart."""
+    """Compute Δμ and its error from the mean of Q in a pinned run.
+
+    Args:
+        run: the pinned job without its equilibration.
+        solid: the bulk crystal, from `phases_in_box`.
+        liquid: the bulk melt, likewise. Q must tell it from the crystal.
+    """
     q_l, q_l_error = (0.0, 0.0) if run.is_fourier_mode else (liquid.q.value, liquid.q.error)
     span, span_error = solid.q.value - q_l, float(np.hypot(solid.q.error, q_l_error))
     q = mean_of(run["q"])
@@ -324,10 +372,13 @@ def pinned_run(run: Job, solid: Bulk, liquid: Bulk) -> PinnedRun:
 
 
 def member_shifts(box: PinnedRun) -> tuple[Array, Array]:
-    """First-order shifts (K,) of Δμ by the members, about their mean, and their errors.
+    """Estimate to first order how each member shifts Δμ from that of the committee's mean.
 
     Member k moves ⟨Q⟩ by −β cov(Q, V_k − V̄). Inserting var Q = kT/κ gives a less noisy form: Δμ
     moves by the slope of V_k − V̄ against Q, times (Q_s − Q_l)/N.
+
+    Returns:
+        The shifts and their standard errors in eV per atom, each of shape (n_members,).
     """
     run, per_atom = box.run, box.delta_q / box.run.n_atoms
     shift = run.members_eV - run.members_eV.mean(axis=1, keepdims=True)

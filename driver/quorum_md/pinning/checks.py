@@ -36,8 +36,12 @@ TOO_SHORT = {"short", "drift", "variance"}  # kinds that a longer run may cure
 
 
 def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
-    """Reasons to refuse a run that passed `check_bulk`, `check_job` and `check_bias`, the most
-    telling first. By default, lateral stress may shift T_m by 1/400."""
+    """List the reasons to refuse a pinned run, with the most informative one first.
+
+    Args:
+        box: a run that has passed `check_bulk`, `check_job` and `check_bias`.
+        stress_GPa: the largest lateral stress; by default one that shifts T_m by 1/400.
+    """
     results = [
         check_phases(box) or check_shear(box),
         check_variance(box),
@@ -139,8 +143,14 @@ def check_separation(solid: Bulk, liquid: Bulk) -> Refusal | None:
 
 
 def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal | None:
-    """Refuse the bulk run `bulk` if its column `name`, "q" or "potential_eV", shows a change of
-    phase. The first block is ignored, and so are energies that `phases_in_box` gives as NaN."""
+    """Refuse a bulk run that melts or freezes on the way.
+
+    The first block of time is ignored, and so are energies that `phases_in_box` gives as NaN.
+
+    Args:
+        bulk: the run to test, which is either `solid` or `liquid`.
+        name: the column to test, "q" or "potential_eV".
+    """
     blocks = {}
     for phase in (solid, liquid):
         n, offset = phase.job.n_atoms, 0.0
@@ -166,7 +176,11 @@ def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal
 
 
 def usable_melts(solid: Bulk, melts: Sequence[Bulk]) -> tuple[list[Bulk], list[str]]:
-    """The melts that pass all checks and did not freeze, and the reason for each one left out."""
+    """Select the bulk melts that pass all checks against the bulk solid and have not frozen.
+
+    Returns:
+        The usable melts, and a sentence for each melt that is left out.
+    """
     good, reasons = [], []
     for melt in melts:
         refusal = (
@@ -201,17 +215,28 @@ _COLLAPSE = 10.0  # factor by which τ of Q may fall
 
 
 def least_fraction(box: PinnedRun) -> float:
-    """The smallest fraction of the box that is thick enough to count as a phase."""
+    """Return the smallest fraction of a pinned box that is thick enough to count as a phase."""
     return find_least_fraction(box.solid, box.run["lz_A"].mean())
 
 
 def find_least_fraction(solid: Bulk, length_A: float) -> float:
+    """Return the smallest fraction of a box that is thick enough to count as a phase.
+
+    Args:
+        solid: the bulk crystal, whose atomic volume gives the thickness of a layer.
+        length_A: the length of the box normal to the interfaces.
+    """
     layer_A = solid.volume_A3.value ** (1 / 3)
     return float(np.clip(_LAYERS * layer_A / length_A, _NARROWEST, _WIDEST))
 
 
 def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
-    """Solid fraction (n,) in blocks of time and its error, by each quantity that can measure it."""
+    """Estimate the solid fraction in blocks of time from each quantity that can measure it.
+
+    Returns:
+        The fractions and their errors, each (n_blocks,), under the key "q", and under "energy" and
+        "length" if the phases differ enough in energy and volume.
+    """
     run, solid, liquid = box.run, box.solid, box.liquid
     fractions = {"q": block_averages((run["q"] - box.q_liquid) / box.delta_q, _BLOCKS)}
     for name, column, a, b, least in (  # a melt may have the energy or volume of the crystal
@@ -259,13 +284,16 @@ def check_phases(box: PinnedRun) -> Refusal | None:
 
 
 def _time(run: Job, block: int, n_blocks: int) -> str:
-    """Time at the middle of a block, as in "12 ps"."""
+    """Format the time at the middle of a block, as in "12 ps"."""
     rows = run.start + (block + 0.5) / n_blocks * run.n_frames
     return f"{rows * run.interval_fs / 1000:.3g} ps"
 
 
 def check_pace(box: PinnedRun) -> Refusal | None:
-    """Refuse a run in which τ of Q collapses: the interface is gone, and Q only vibrates."""
+    """Refuse a run in which the autocorrelation time τ of Q collapses.
+
+    The interface is then gone, and Q only vibrates.
+    """
     q, fs = box.run["q"], box.run.interval_fs
     n_blocks = min(6, len(q) // 50)
     parts = np.array_split(q, n_blocks) if n_blocks > 3 else []
@@ -298,7 +326,10 @@ _INDEPENDENT = 5.0
 
 
 def check_bias(run: Job, solid: Bulk) -> Refusal | None:
-    """Refuse a bias that differs from the one in job.json, or does not act."""
+    """Refuse a run whose recorded bias is not the κ/2 (Q − a)² of job.json, or does not act.
+
+    The bulk `solid` gives the scale on which Q counts as constant.
+    """
     q = run["q"]
     bias, expected = run["bias_eV"], run.kappa_eV / 2 * (q - run.center) ** 2
     off = float(np.abs(bias - expected).max())
@@ -341,6 +372,13 @@ def check_window(box: PinnedRun) -> Refusal | None:
 
 
 def check_fraction(mean: float, width: float, least: float) -> Refusal | None:
+    """Refuse a solid fraction whose fluctuations come too near to either pure phase.
+
+    Args:
+        mean: the mean solid fraction, (⟨Q⟩ − Q_l)/(Q_s − Q_l).
+        width: its standard deviation.
+        least: the smallest fraction of the box that counts as a phase.
+    """
     if least <= mean - _WIDTHS * width and mean + _WIDTHS * width <= 1 - least:
         return None
     sentence = (
@@ -386,7 +424,10 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
 
 
 def _check_edges(box: PinnedRun, most_strain: float) -> Refusal | None:
-    """Refuse a box whose width is not that of the bulk crystal, whose modulus is about 2B."""
+    """Refuse a box whose width differs from the bulk crystal's by more than `most_strain`.
+
+    The caller converts its limit of stress to this strain with a modulus of about 2B.
+    """
     for name in ("lx_A", "ly_A"):
         own_A, bulk_A = float(box.run[name].mean()), mean_of(box.solid.run[name])
         if abs(own_A - bulk_A.value) > most_strain * bulk_A.value + 4 * bulk_A.error:

@@ -46,8 +46,16 @@ def _substitute(file: PinFile, atoms: Atoms) -> None:
 def with_composition(
     atoms: Atoms, which: slice, element: str, fraction: float, elements: Sequence[str], seed: int
 ) -> None:
-    """Turn a fraction of the atoms `which` into `element`, with the fewest changes, at random.
-    Surplus atoms become the other `elements` of the crystal or, without any, the first other."""
+    """Change the elements of some atoms in place, at random, to reach a composition.
+
+    As few atoms as possible are changed.
+
+    Args:
+        which: the atoms whose composition is set.
+        element: the element whose atomic fraction among them becomes `fraction`.
+        elements: all elements of the potential. Surplus atoms become the other elements that
+            `atoms` has or, if it has none, the first other element of this list.
+    """
     rng = np.random.default_rng([seed, 1])
     symbols = np.array(atoms.get_chemical_symbols(), dtype=object)
     part = symbols[which]
@@ -90,7 +98,11 @@ class Box:
 
 
 def build_box(file: PinFile) -> Box:
-    """Build the box of pin.toml; `QuorumError` if impossible, or an element has no potential."""
+    """Build the oriented, repeated crystal that pin.toml describes.
+
+    Raises:
+        QuorumError: there is no such box, or the potential lacks one of its elements.
+    """
     unit, conventional = _unit(file)
     crystal, settings = file.settings.crystal, file.settings.box
     try:
@@ -125,7 +137,10 @@ def build_box(file: PinFile) -> Box:
 
 
 def _is_cubic(file: PinFile, unit: Atoms) -> bool:
-    """True if the solid keeps its shape. A folder that was begun keeps its own choice."""
+    """Return whether the solid needs only an isotropic barostat.
+
+    For a crystal from a file, a folder with stored jobs keeps the choice of those jobs.
+    """
     crystal = file.settings.crystal
     if crystal.composition:  # one arrangement of an alloy has no symmetry
         return False
@@ -138,7 +153,10 @@ def _is_cubic(file: PinFile, unit: Atoms) -> bool:
 
 
 def identity_of(file: PinFile, atoms: Atoms) -> str:
-    """Identify a crystal: lattice or file, interface, and a digest of elements and positions."""
+    """Return a text that identifies the crystal `atoms`, to detect a change of the input.
+
+    It has the lattice or file, the interface, and a digest of the elements and positions.
+    """
     crystal = file.settings.crystal
     # the order of the formula tells an antifluorite from one that 0.3.0 began on the wrong sites
     formula = correct_former_formula(crystal.structure, crystal.formula) or crystal.formula
@@ -149,7 +167,10 @@ def identity_of(file: PinFile, atoms: Atoms) -> str:
 
 
 def with_found_lattice(file: PinFile, box: Box) -> Box:
-    """A box whose lengths are a guess, scaled to those that its potential gives a warm crystal."""
+    """Scale a box with a guessed lattice parameter to the lengths of the warm crystal.
+
+    LAMMPS relaxes the volume at rest, and 2 % is added to the lengths for thermal expansion.
+    """
     if not file.settings.potential.uses_lammps:
         raise file.error("crystal", "lattice_A: this key is missing; i-PI needs a guess of it")
     atoms, pressure_GPa = box.atoms, file.settings.state.pressure_GPa
@@ -161,13 +182,14 @@ def with_found_lattice(file: PinFile, box: Box) -> Box:
 
 
 def frame_of(file: PinFile, atoms: Atoms) -> Frame:
+    """Convert atoms to a `Frame`, whose LAMMPS types follow the elements of [potential]."""
     types = np.array([file.settings.potential.elements.index(x) + 1 for x in atoms.symbols])
     return Frame(atoms.cell.array, atoms.get_scaled_positions(), types)
 
 
 @contextmanager
 def open_box(file: PinFile, frame: Frame) -> Iterator[FilledBox]:
-    """Open a box with the potential of pin.toml, on this rank alone."""
+    """Yield LAMMPS with the atoms of `frame` and the potential of pin.toml, on this rank alone."""
     from mpi4py import MPI
 
     potential = read_force_field(file)
@@ -178,7 +200,12 @@ def open_box(file: PinFile, frame: Frame) -> Iterator[FilledBox]:
 
 
 def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -> Atoms:
-    """The crystal with other edges, its upper half stretched along z."""
+    """Return the atoms of a box, scaled to other edges.
+
+    Args:
+        lengths_A: the three edges before any stretching.
+        stretch: a further factor along z for the upper part, which makes room for the melt.
+    """
     atoms = box.atoms.copy()
     atoms.set_cell(np.diag(lengths_A), scale_atoms=True)
     if stretch != 1.0:
@@ -191,7 +218,7 @@ def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -
 
 
 def _unit(file: PinFile) -> tuple[Atoms, Array]:
-    """The smallest cell, and the vectors to which Miller indices refer."""
+    """Return the smallest cell, and the vectors (3, 3) in Å to which Miller indices refer."""
     crystal, unit = file.settings.crystal, unit_of(file)
     if crystal.file:
         return unit, unit.cell.array
@@ -200,14 +227,19 @@ def _unit(file: PinFile) -> tuple[Atoms, Array]:
 
 
 def check_interface(cell: Atoms, interface: str) -> None:
-    """Raise `QuorumError` unless a cell has an orthorhombic box with this plane across z."""
+    """Raise `QuorumError` unless an orthorhombic supercell has the given plane normal to z.
+
+    Args:
+        cell: the unit cell, to whose vectors the Miller indices refer.
+        interface: the Miller indices, such as "100".
+    """
     _oriented(Crystal(file="-", interface=interface), cell, cell.cell.array)
 
 
 def _oriented(
     crystal: Crystal, unit: Atoms, conventional: Array
 ) -> tuple[Atoms, tuple[float, ...]]:
-    """The smallest orthorhombic cell with the plane (hkl) across z, and the angles of `Box`."""
+    """Return the smallest orthorhombic cell with the interface normal to z, and `Box.angles`."""
     interface, miller = crystal.interface, crystal.miller
     normal = np.linalg.inv(conventional) @ np.array(miller, dtype=float)
     normal /= np.linalg.norm(normal)
@@ -245,7 +277,10 @@ def _oriented(
 
 
 def _angles(turn: Array) -> tuple[float, ...]:
-    """Euler angles about z, x and z of a matrix; none if it only changes the names of axes."""
+    """Return the Euler angles (z, x, z) of a rotation matrix, in radians.
+
+    The result is empty if the matrix only permutes the axes, or is not orthogonal.
+    """
     straight = np.abs(np.abs(turn).max(axis=1) - 1).max() < _TINY
     if straight or np.abs(turn @ turn.T - np.eye(3)).max() > _TINY:
         return ()
@@ -254,7 +289,10 @@ def _angles(turn: Array) -> tuple[float, ...]:
 
 
 def _square(vectors: Array, lengths: Array) -> tuple[int, int] | None:
-    """Two orthogonal vectors that span the smallest area, as equal in length as possible."""
+    """Return the indices of two orthogonal vectors that span the smallest area, or None.
+
+    Among pairs of equal area, the one that is nearest to a square is taken.
+    """
     order = np.argsort(lengths, kind="stable")[:200]
     best, pair = np.inf, None
     for i, j in itertools.combinations(order, 2):  # j is the longer one
@@ -266,15 +304,19 @@ def _square(vectors: Array, lengths: Array) -> tuple[int, int] | None:
 
 
 def _layers(z: Array) -> Array:
-    """Fractional z of the atomic layers, in rising order."""
+    """Return the fractional z of the atomic layers, in rising order."""
     ordered = np.sort(np.mod(z + 1e-9, 1.0))
     return ordered[np.r_[True, np.diff(ordered) > 1e-4]]
 
 
 def _repeats(lengths: Array, n: int, atoms: int, aspect: float) -> tuple[int, int, int]:
-    """Numbers of cells along x, y and z of the smallest box that is large and long enough.
+    """Choose the numbers of cells along x, y and z of a small box with a nearly square section.
 
-    Its cross-section is nearly square.
+    Args:
+        lengths: the three edges of the cell in Å.
+        n: the number of atoms in the cell.
+        atoms: the smallest number of atoms in the box.
+        aspect: the smallest ratio of its length to its width.
     """
 
     def box(x: int) -> tuple[float, tuple[int, int, int]]:

@@ -61,7 +61,7 @@ class LammpsInstance:
         self._script_path = self._write("in.potential", self._force_field.text)
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
-        """Write a configuration to start from, with velocities."""
+        """Write the restart file `path` with the given atoms and random thermal velocities."""
         data = self.folder / "start.data"
         if self.comm.rank == 0:
             self._force_field.write_data(data, atoms)
@@ -74,7 +74,14 @@ class LammpsInstance:
         self.replica.begin(self._write("in.start", "\n".join(script) + "\n"), path)
 
     def build(self, path: Path, script: str, seed: int, forces: Array | None) -> SystemFacts:
-        """Start LAMMPS from a restart file and the text of a script."""
+        """Start LAMMPS anew, and return the facts of its system, such as masses and time step.
+
+        Args:
+            path: the restart file to start from.
+            script: the text of the commands of the stage.
+            forces: the forces (n_atoms, 3) stored with the restart file, in LAMMPS's units, or
+                None.
+        """
         self.replica.close()
         log = self.replica.log
         self._log_start = log.stat().st_size if self.comm.rank == 0 and log.exists() else 0
@@ -83,7 +90,10 @@ class LammpsInstance:
         return self.replica.facts()
 
     def departures(self) -> list[Departure]:
-        """Stretches outside the data of the model, in steps since `open`; for the first rank."""
+        """Return the intervals with extrapolation warnings, in steps since LAMMPS was started.
+
+        Only the first rank may call this, as it reads the log.
+        """
         with reading(self.replica.log, CONTINUE), open(self.replica.log, "rb") as log:
             log.seek(self._log_start)
             lines = log.read().decode(errors="replace").splitlines()
@@ -133,7 +143,16 @@ class LammpsEngine(LammpsInstance):
         return atoms, rows[:, F] * self.replica.units.energy_eV
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
-        """Start a block (`first` of its stage); return number of members and time step in fs."""
+        """Start a block of dynamics.
+
+        Args:
+            path: the configuration to start from, as `begin` or `save` has written it.
+            seed: the seed of new velocities and of the thermostat's noise.
+            first: whether this is the first block of its stage.
+
+        Returns:
+            The number of committee members, and the time step in fs.
+        """
         self._stage = stage
         # without stored forces, which a checkpoint may lack, the first half step has no noise
         stored = not first and path.with_suffix(".forces").exists()
@@ -142,6 +161,7 @@ class LammpsEngine(LammpsInstance):
         return facts.n_members, facts.timestep_fs
 
     def advance(self, steps: int) -> None:
+        """Run some steps of dynamics; raises `QuorumError` if the structure collapses."""
         self.replica.advance(steps)
         try:
             self._guard.check_volume(self.replica.volume_A3)
@@ -152,7 +172,10 @@ class LammpsEngine(LammpsInstance):
             raise QuorumError(f"{self.label}: {error}; {AGAINST_HOLES}") from error
 
     def row(self) -> Array:
-        """Current values of `ROW`, of the walls and of the members, on all ranks."""
+        """Return the present values of the columns of series.dat, without the time, on all ranks.
+
+        These are the columns of `ROW`, those of the walls, and the energies of the members in eV.
+        """
         sample, stage, unit = self.replica.sample(), self._stage, self.replica.units
         lengths, pressures = sample.columns[:3], sample.columns[3:6] * unit.pressure_GPa
         if isinstance(self.variable, FourierMode):
@@ -256,12 +279,14 @@ class IpiEngine:
         self._model = os.path.relpath(file.place(name)) if file.place(name).exists() else name
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
+        """Write the state file `path` with the given atoms and random thermal momenta."""
         atoms = self.file.settings.potential.with_masses(atoms)
         write(self.template, atoms, format="extxyz", parallel=False)
         positions, cell = (x / units.BOHR_A for x in (atoms.positions, atoms.cell.array))
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
+        """Start a block of dynamics; arguments and result are those of `LammpsEngine.open`."""
         from ..ipi.patches import load_to_step
 
         self._stop_simulation()
@@ -285,7 +310,7 @@ class IpiEngine:
         return len(self.compute_members_eV()), self.timestep_fs
 
     def connect(self, stage: Stage) -> None:
-        """Join a new simulation before its first step, to watch for extrapolation."""
+        """Set up the model of a new simulation; in a recorded stage, watch for extrapolation."""
         from ..ipi.lookout import Lookout
 
         self._driver = self.simulation.fflist["model"].driver.model
@@ -295,6 +320,7 @@ class IpiEngine:
             Lookout(self.simulation, _fail, self._alarms.append)
 
     def compute_members_eV(self) -> Array:
+        """Return the energies of the members for the present structure, shape (n_members,)."""
         system = self.simulation.syslist[0]
         if not self._driver.are_members_due:
             atoms = self._driver.structure(np.array(system.cell.h), np.array(system.beads.q[0]))
@@ -302,7 +328,7 @@ class IpiEngine:
         return np.ravel(system.forces.extras["committee_pot"]) * units.HARTREE_EV
 
     def format_force_field(self, folder: Path) -> str:
-        """Return the XML of the force field with the name "model"."""
+        """Return the XML of i-PI's force field "model"; `folder` contains template.xyz."""
         parameters = f"model: {self._model}, template: {folder / 'template.xyz'}"
         for key, default in (("extensions", ""), ("device", "cpu"), ("driven_by", "mean")):
             if (value := getattr(self.file.settings.potential, key)) != default:
@@ -310,6 +336,7 @@ class IpiEngine:
         return _ffdirect("model", "quorum_ipi_pes.py", parameters)
 
     def advance(self, steps: int) -> None:
+        """Run some steps of dynamics; raises `QuorumError` if i-PI ends early."""
         simulation = self.simulation
         simulation.tsteps = simulation.step + steps
         with open(self._log, "a", encoding="utf-8") as log, contextlib.redirect_stdout(log):
@@ -322,6 +349,7 @@ class IpiEngine:
             )
 
     def row(self) -> Array:
+        """Return the present values of the columns of series.dat, as `LammpsEngine.row` does."""
         n_held, system, atoms = self._stage.n_held, self.simulation.syslist[0], self.atoms
         atoms.cell = np.array(system.cell.h).T * units.BOHR_A
         atoms.positions = np.array(system.beads.q[0]).reshape(-1, 3) * units.BOHR_A
@@ -337,9 +365,11 @@ class IpiEngine:
         return np.array([*state, *pressures, bias.q, bias.energy_eV, *bias.of_walls, *members])
 
     def departures(self) -> list[Departure]:
+        """Return the intervals of this block in which the model warned of extrapolation."""
         return [*of_looks(self._alarms)]
 
     def save(self, path: Path) -> None:
+        """Write the positions, cell, momenta and barostat momenta to the state file `path`."""
         system, barostat = self.simulation.syslist[0], np.zeros((3, 3))
         if self._stage.box != "fixed":
             p = np.ravel(system.motion.barostat.p)
@@ -348,6 +378,7 @@ class IpiEngine:
         _save(path, q, np.array(system.cell.h).T, p, barostat)
 
     def close(self) -> None:
+        """End the simulation; the engine can be opened again."""
         self._stop_simulation()
 
     def _stop_simulation(self) -> None:
@@ -357,7 +388,7 @@ class IpiEngine:
             self.simulation = None
 
     def _input(self, stage: Stage, seed: int, state: dict[str, Array], atoms: Atoms) -> str:
-        """Input of i-PI for a stage. `state` has the arrays of a state file, in atomic units."""
+        """Return i-PI's input for a stage, from the arrays of a state file in atomic units."""
         settings, run = self.file.settings, self.file.settings.run
         folder, step_fs = Path(os.path.relpath(self.folder)), self.timestep_fs
         pin = bias = barostat = pressure = ""
@@ -410,7 +441,10 @@ class IpiEngine:
 """
 
     def _bias(self, stage: Stage, folder: Path) -> tuple[str, str]:
-        """File and parameters of the i-PI driver for the bias. `Restraint` has written bias.dat."""
+        """Return the file and the parameters of the i-PI driver that applies the bias.
+
+        For a PLUMED variable, `Restraint` has already written bias.dat.
+        """
         variable, template = self.variable, str(folder / "template.xyz")
         if isinstance(variable, FourierMode):
             bias = {"waves": variable.waves, "kappa_eV": stage.kappa_eV, "center": stage.center}
@@ -441,7 +475,7 @@ def _list(values: Array) -> str:
 
 
 def _momenta(atoms: Atoms, temperature_K: float, seed: int) -> Array:
-    """Thermal momenta (N, 3) in atomic units, with a total of zero."""
+    """Draw thermal momenta (n_atoms, 3) in atomic units, with a total of zero."""
     masses = atoms.get_masses()
     spread = np.sqrt(masses * units.thermal_energy_eV(temperature_K))
     momenta = np.random.default_rng(seed).normal(size=(len(atoms), 3)) * spread[:, None]

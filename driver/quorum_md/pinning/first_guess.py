@@ -24,7 +24,10 @@ _STRAIN = 0.01  # of the lengths, for the bulk modulus
 
 
 def guess_melting_K(file: PinFile, box: Box, comm: Any) -> float:
-    """Return the melting point of a box's crystal within some 15 %; `comm` has one rank."""
+    """Estimate the melting point within some 15 %, by superheating a small piece of the crystal.
+
+    `comm` is an MPI communicator with a single rank.
+    """
     atoms = _cut_small_box(box)
     potential = read_force_field(file)
     pressure_GPa = file.settings.state.pressure_GPa

@@ -23,7 +23,7 @@ def _average(jobs: list[Job]) -> tuple[Bulk, Bulk]:
 
 
 def _has_begun(file: PinFile, liquid: Job) -> bool:
-    """Return whether a pinned job beside this melt, or an earlier release, has begun."""
+    """Return whether a pinned job with this melt has begun, or the folder has the older format."""
     return is_of_earlier_release(file.folder) or any(
         JobFolder(file.folder, job).content()
         for job in planned_jobs(file)
@@ -63,10 +63,15 @@ def _advise(fault: checks.Refusal) -> str:
 
 
 def check_before_pinning(file: PinFile, jobs: list[Job], kappa_eV: float, *, starts: bool) -> None:
-    """Raise `QuorumError` if the bulk solid and liquid leave a pinned run no chance.
+    """Raise `QuorumError` if the bulk runs show that the analysis would refuse any pinned run.
 
-    A stored run may go on, and so may one whose bulk runs only need more rows. A wrong
-    temperature or pressure of the bulk runs counts only if the pinned run `starts` now.
+    Nothing is raised if a pinned run has already begun, or if the bulk runs only need more rows.
+
+    Args:
+        jobs: the bulk solid and the bulk liquid.
+        kappa_eV: κ of the bias, in eV per square of Q.
+        starts: whether the pinned run starts now. Only then does a wrong temperature or pressure of
+            the bulk runs count.
     """
     fault = _find_fault(*_average(jobs), kappa_eV)
     passing = (_TOO_FEW_ROWS,) if starts else (_TOO_FEW_ROWS, _OTHER_STATE)
@@ -78,7 +83,13 @@ def check_before_pinning(file: PinFile, jobs: list[Job], kappa_eV: float, *, sta
 def list_warnings(
     variable: PinnedVariable, jobs: list[Job], kappa_eV: float, center: float
 ) -> Iterator[str]:
-    """Yield a sentence for each thing in the bulk runs that may spoil a pinned run."""
+    """Yield a sentence for each finding in the bulk runs that may spoil a pinned run.
+
+    Args:
+        jobs: the bulk solid and the bulk liquid.
+        kappa_eV: κ of the bias κ/2 (Q − a)², in eV per square of Q.
+        center: the centre a of that bias.
+    """
     solid, liquid = _average(jobs)
     fraction = (center - liquid.q.value) / (solid.q.value - liquid.q.value)
     if fault := _find_fault(solid, liquid, kappa_eV):

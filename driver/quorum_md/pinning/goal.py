@@ -30,7 +30,16 @@ _SLOW = Kind.SHORT_RUN, Kind.RUNS_DISAGREE
 
 
 def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
-    """Add to a plan what the results so far ask for; return False if that is nothing."""
+    """Extend a plan in place with the runs that the results so far call for.
+
+    These may be longer runs, further temperatures and further melts.
+
+    Args:
+        report: the analysis of all jobs so far.
+
+    Returns:
+        True if there is more to run.
+    """
     branches = {x.liquid_fraction: x for x in report.branches}
     is_changed = False
     settled = {}  # the branches whose temperature is found, or cannot be
@@ -103,13 +112,17 @@ def _estimate_root_K(point: Point) -> float | None:
 
 
 def _is_far(point: Point, root_K: float) -> bool:
-    """Return whether all runs of a point put the root far away, whichever side they began on."""
+    """Return whether every run of a point puts the root far away, in the same direction."""
     roots_K = [_estimate_root_K(replace(point, runs=[run])) or root_K for run in point.runs]
     distances = np.array(roots_K) / point.temperature_K - 1
     return bool(distances.min() > _NEAR or distances.max() < -_NEAR)
 
 
 def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bool:
+    """Lengthen a melt's last runs by about `factor`; return False if they are at their limit.
+
+    `state` describes the result so far, for the log.
+    """
     run = settings.run
     wanted = min(float(np.clip(factor, *_GROWTHS)) * melt.steps[-1], settings.goal.most_steps)
     steps = math.ceil(wanted / run.interval_steps) * run.interval_steps
@@ -122,6 +135,7 @@ def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bo
 
 
 def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bool:
+    """Add the next temperature to a melt's plan; return False if there is none, or too many."""
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
     kelvin = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
     kelvin = (
@@ -155,7 +169,7 @@ def _leave_one_phase_K(point: Point) -> float | None:
 def _begin_neighbours(
     plan: Plan, settings: PinInput, settled: dict[float | None, Branch], report: Report
 ) -> Iterator[MeltPlan]:
-    """Yield the first runs of each melt whose neighbour towards the crystal is settled."""
+    """Yield a plan for each new melt whose neighbour towards the crystal has its temperature."""
     x_s = report.solid_fraction
     fractions = settings.liquid.fractions
     for x in (x for x in fractions if plan.find(x) is None):
@@ -174,7 +188,7 @@ def _begin_neighbours(
 
 
 def _extrapolate_K(neighbour: Branch, x: float, x_s: float) -> float:
-    """Return the liquidus at x from that of another melt, as for an ideal solution."""
+    """Extrapolate the liquidus from a neighbouring melt to x, as for an ideal solution."""
     assert neighbour.melting is not None
     fractions = np.clip([neighbour.melt_fraction, x], 0.01, 0.99)
     entropy_eV_K = -BOLTZMANN_EV_K * np.diff(ideal(fractions, x_s))[0]

@@ -97,7 +97,7 @@ class Crystal:
 
     @property
     def miller(self) -> tuple[int, int, int]:
-        """Miller indices (hkl) of the interface. In (hkil), i must be −(h + k)."""
+        """The Miller indices (hkl) of the interface. If (hkil) is given, i must be −(h + k)."""
         text = self.interface.replace(" ", "")
         numbers = [int(digit) for digit in re.findall(r"-?\d", text)]
         good = re.fullmatch(r"(-?\d){3,4}", text) and any(numbers)
@@ -156,7 +156,7 @@ class State:
 
     @property
     def first_K(self) -> tuple[float, ...]:
-        """Temperatures that are known before anything has run."""
+        """The temperatures that are known before anything has run."""
         if self.temperatures_K is None:
             return (round(self.guess_K, 1),) if self.guess_K else ()
         if isinstance(self.temperatures_K, str):
@@ -186,12 +186,12 @@ class Liquid:
 
 
 def label_x(fraction: float) -> str:
-    """The composition of a melt as written in folder names."""
+    """Format the composition of a melt for the name of a folder, as in "x0.250"."""
     return f"x{fraction:.3f}"
 
 
 def label_K(temperature_K: float) -> str:
-    """A temperature as written in folder names."""
+    """Format a temperature for the name of a folder, as in "0933.0K"."""
     return f"{temperature_K:06.1f}K"
 
 
@@ -236,14 +236,18 @@ class PotentialTable:
         return self.engine == "lammps" or not self.model or self.driven_by == "script"
 
     def _shared(self) -> shared.PotentialTable:
-        """The keys that all run files have. Of a script and a model, LAMMPS runs the script."""
+        """Return the keys that [potential] has in all kinds of run files.
+
+        If both a script and a model are given and the mean drives, only one is kept: the script for
+        LAMMPS, or the model for i-PI.
+        """
         keys = {x.name: getattr(self, x.name) for x in fields(shared.PotentialTable)}
         if self.driven_by == "mean":
             keys["model" if self.script and self.uses_lammps else "script"] = ""
         return shared.PotentialTable(**keys)
 
     def with_masses(self, atoms: Atoms) -> Atoms:
-        """A copy of some atoms with the masses of this table, if it has any."""
+        """Return a copy of the atoms, with the masses of this table if it gives any."""
         atoms = atoms.copy()
         if self.masses_Da:
             atoms.set_masses([self.masses_Da[self.elements.index(x)] for x in atoms.symbols])
@@ -331,7 +335,11 @@ class RunTable:
             self._fill_lengths()
 
     def for_goal(self) -> RunTable:
-        """Return the table with the first lengths of a goal, and with a seed for each side."""
+        """Return the table with the default lengths of the first runs of a goal.
+
+        It has at least two seeds, so that one run can start with too much crystal and another with
+        too little.
+        """
         seeds = self.seeds if len(self.seeds) > 1 else (self.seeds[0], self.seeds[0] + 1)
         lengths: dict[str, Any] = {x: getattr(self, x) or n for x, n in _FIRST_STEPS.items()}
         return replace(self, seeds=seeds, interval_steps=self.interval_steps or 20, **lengths)
@@ -427,10 +435,12 @@ class PinInput:
 
     @property
     def least_aspect(self) -> float:
+        """The smallest ratio of length to width of the box, as given or by default."""
         return self.box.aspect or (4.0 if self.has_goal else 3.0)
 
     @property
     def least_atoms(self) -> int:
+        """The smallest number of atoms in the box, as given or by default."""
         return self.box.atoms or (_BOX_ATOMS_OF_GOAL if self.has_goal else _BOX_ATOMS)
 
 
@@ -438,7 +448,11 @@ PinFile = InputFile[PinInput]
 
 
 def read_pin(path: str) -> PinFile:
-    """Read and check pin.toml; raises `QuorumError`."""
+    """Read and check pin.toml, and fill in elements, masses and defaults.
+
+    Raises:
+        QuorumError: the input is invalid.
+    """
     file = _complete(read_file(path, PinInput))
     table, crystal = file.settings.potential, file.settings.crystal
     if sought := file.settings.search.formula:
@@ -499,7 +513,10 @@ def _complete(file: PinFile) -> PinFile:
 
 
 def _is_begun_without_masses(file: PinFile) -> bool:
-    """True if the jobs in the folder have no masses of their own, as 0.2.0 took none from files."""
+    """Return whether the folder has stored jobs that were run without explicit masses.
+
+    Such jobs must not resume with the masses from the file of the crystal.
+    """
     for path in file.folder.rglob("job.json"):
         with suppress(QuorumError):  # its job reports the damage
             return not read_json(path, "").get("masses_Da")
@@ -507,7 +524,11 @@ def _is_begun_without_masses(file: PinFile) -> bool:
 
 
 def unit_of(file: PinFile) -> Atoms:
-    """The cell of the crystal's file, or the primitive one of its lattice; raises `QuorumError`."""
+    """Return the cell in the crystal's file, or the primitive cell of its named lattice.
+
+    Raises:
+        QuorumError: the cell cannot be read or built.
+    """
     crystal = file.settings.crystal
     if crystal.file:
         return cells.sites_of(_cell_of_file(file))
@@ -533,7 +554,7 @@ def _cell_of_file(file: PinFile) -> Atoms:
 
 
 def read_force_field(file: PinFile) -> shared.ForceField:
-    """The potential as commands of LAMMPS, with its time step; raises `QuorumError`."""
+    """Return the potential as LAMMPS commands, with its time step; raises `QuorumError`."""
     table = file.settings.potential
     if table.uses_lammps or table.driven_by != "mean":
         return shared.read_force_field(file, table._shared(), "pin", table.timestep_fs)
@@ -545,7 +566,7 @@ def read_force_field(file: PinFile) -> shared.ForceField:
 
 
 def warn_of_unused_keys(file: PinFile) -> None:
-    """Warn of each key of pin.toml that another one leaves without effect."""
+    """Warn of each key of pin.toml that has no effect because of another key."""
     settings, potential, warn_if_given = file.settings, file.settings.potential, file.warn_if_given
     if not potential.uses_lammps:
         warn_if_given(

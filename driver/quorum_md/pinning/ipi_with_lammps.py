@@ -85,6 +85,7 @@ class IpiWithLammps(IpiEngine):
         self._client = _LammpsClient(file, comm, folder, label, ())
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
+        """Write the state file `path` as `IpiEngine.begin` does, with the masses from LAMMPS."""
         elements = self.file.settings.potential.elements
         masses_Da = dict(zip(elements, self._client.start(atoms).masses, strict=True))
         atoms = atoms.copy()
@@ -92,17 +93,21 @@ class IpiWithLammps(IpiEngine):
         super().begin(atoms, temperature_K, seed, path)
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
+        """Start LAMMPS and a block of dynamics; see `LammpsEngine.open` for the arguments."""
         self.timestep_fs = self._client.start(read(self.template, parallel=False)).timestep_fs
         return super().open(stage, path, seed, first)
 
     def close(self) -> None:
+        """End both i-PI and LAMMPS; the engine can be opened again."""
         super().close()
         self._client.close()
 
     def format_force_field(self, folder: Path) -> str:
+        """Return the XML of a dummy force field, whose driver `connect` replaces with LAMMPS."""
         return "<ffdirect name='model' threaded='false'><pes>dummy</pes></ffdirect>"
 
     def connect(self, stage: Stage) -> None:
+        """Let LAMMPS compute the forces; in a recorded stage, also watch for extrapolation."""
         from ..ipi.patches import after_every_step
 
         self.simulation.fflist["model"].driver = self._client.evaluate
@@ -110,9 +115,11 @@ class IpiWithLammps(IpiEngine):
             after_every_step(self.simulation, self._client.watch)
 
     def compute_members_eV(self) -> Array:
+        """Return the energies of the members for the present structure, shape (n_members,)."""
         return self._client.compute_members_eV()
 
     def departures(self) -> list[Departure]:
+        """Return the intervals of this block in which the model warned of extrapolation."""
         return self._client.departures()
 
 

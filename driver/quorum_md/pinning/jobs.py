@@ -47,7 +47,10 @@ _OF_WALL = "wall_"  # start of the name of a wall's column
 
 
 def name_wall_columns(n_walls: int) -> list[str]:
-    """Return the columns between `COLUMNS` and the members: x, dW/dx and W of each wall W(x)."""
+    """Return the names of the columns of the walls, which follow `COLUMNS` in series.dat.
+
+    Each wall W(x) has three columns: its argument x, the slope dW/dx and the energy W.
+    """
     ends = "argument", "slope_eV", "eV"
     return [f"{_OF_WALL}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
 
@@ -70,6 +73,7 @@ class Planned:
 
     @property
     def name(self) -> str:
+        """The name of the job and of its folder, such as "pinned-1350.0K-0"."""
         name = f"{self.kind}-{label_K(self.temperature_K)}"
         name += "" if self.fraction is None else f"-{label_x(self.fraction)}"
         name += f"-{self.number}" if self.kind == "pinned" else ""
@@ -77,7 +81,7 @@ class Planned:
 
 
 def temperatures(file: PinFile) -> tuple[float, ...]:
-    """Temperatures of pin.toml; with "find", those chosen so far."""
+    """Return the temperatures of pin.toml in K; with "find", those that are chosen so far."""
     state, path = file.settings.state, file.folder / TEMPERATURES
     if state.temperatures_K != "find" or not path.exists():
         return state.first_K
@@ -92,14 +96,15 @@ def temperatures(file: PinFile) -> tuple[float, ...]:
 
 
 def words(numbers: Iterable[float]) -> str:
-    """Numbers separated by spaces."""
+    """Format numbers briefly, separated by spaces."""
     return " ".join(f"{x:g}" for x in numbers)
 
 
 def planned_jobs(file: PinFile) -> list[Planned]:
-    """Jobs at all temperatures that are known, the bulk ones first.
+    """List the jobs at all temperatures that are known so far, with the bulk runs first.
 
-    A melt is pinned at its own temperatures and compared with the bulk melts of all compositions.
+    Each melt is pinned at its own temperatures, and is compared with the bulk melts of all
+    compositions. In a run with a goal, goal.json decides which jobs there are.
     """
     if file.settings.has_goal:
         return _list_jobs_of_goal(file)
@@ -118,7 +123,7 @@ def planned_jobs(file: PinFile) -> list[Planned]:
 
 
 def _list_jobs_of_goal(file: PinFile) -> list[Planned]:
-    """Return the jobs that a goal has asked for so far. Bulk runs grow with their pinned ones."""
+    """List the jobs that a goal has asked for so far. Longer pinned runs get longer bulk runs."""
     settings = file.settings
     run = settings.run
     first = [MeltPlan(None, (x,), (run.production_steps,)) for x in settings.state.first_K]
@@ -194,49 +199,55 @@ class Job(Restorable):
         return self.columns[column]
 
     def left_data(self) -> list[Reason]:
-        """The reason against a job that was outside the data of its model in the rows it has."""
+        """Return the extrapolation warnings of the model that concern the frames of this job."""
         steps = self._interval_steps * (self.start + 1 + np.arange(self.n_frames))
         return Outside.at(self.departures, steps).reasons(self.name)
 
     @property
     def models(self) -> dict[str, str]:
-        """The model files among those of the potential, by the start of their SHA-256."""
+        """The names of the potential's model files (.pt), keyed by the start of their SHA-256."""
         name, _, digest = self.potential.rpartition(" ")
         every = self.potential_files | {name: digest}
         return {digest: name for name, digest in every.items() if name.endswith(".pt")}
 
     @property
     def name(self) -> str:
+        """The name of the job's folder."""
         return Path(self.folder).name
 
     @property
     def is_fourier_mode(self) -> bool:
+        """Whether the order parameter Q is a Fourier mode of the density (rhok)."""
         return self.order_parameter.startswith("rhok ")
 
     @property
     def n_frames(self) -> int:
+        """The number of rows of the time series, without the discarded ones."""
         return len(self.columns["q"])
 
     @property
     def n_members(self) -> int:
+        """The number of committee members whose energies were recorded; may be 0."""
         return self.members_eV.shape[1]
 
     @property
     def n_walls(self) -> int:
+        """The number of PLUMED walls whose columns were recorded."""
         return sum(name.startswith(_OF_WALL) for name in self.columns) // 3
 
     @property
     def gaps_eV(self) -> Array:
-        """(n, K) energies of the members less the driving one."""
+        """Each member's energy minus that of the driving potential, shape (n_frames, n_members)."""
         return self.members_eV - self["potential_eV"][:, None]
 
     @property
     def kT_eV(self) -> float:
+        """The thermal energy at the temperature of the job."""
         return thermal_energy_eV(self.temperature_K)
 
     @property
     def enthalpy_eV(self) -> Array:
-        """(n,) U + P V of the box, without the kinetic part."""
+        """The enthalpy U + PV of the box without kinetic energy, shape (n_frames,)."""
         return self["potential_eV"] + self.pressure_GPa / EV_A3_GPA * self["volume_A3"]
 
 
@@ -244,7 +255,11 @@ _JOB_KEYS = {f.name for f in fields(Job)} - {"folder", "columns", "members_eV", 
 
 
 def read_jobs(folder: str | Path) -> list[Job]:
-    """Read the jobs in a folder that have begun to record; `QuorumError` for no job or a copy."""
+    """Read all jobs of an output folder that have begun to record their time series.
+
+    Raises:
+        QuorumError: the folder has no job, or a job is damaged or is a copy of another.
+    """
     places = sorted(path.parent for path in Path(folder).glob(f"*/{JOB}"))
     if not places:
         raise QuorumError(f"{folder}: holds no job of interface pinning; give an output folder")
@@ -299,7 +314,7 @@ def read_job(folder: str | Path) -> Job:
 
 
 def is_of_earlier_release(folder: Path) -> bool:
-    """Return whether 0.6.0 or an earlier release began a folder, whose jobs then list no walls."""
+    """Return whether the jobs of a folder have the older job.json, which has no key "walls"."""
     for path in sorted(folder.glob(f"*/{JOB}")):
         with suppress(QuorumError):  # its job reports the damage
             return "walls" not in files.read_json(path, "")
@@ -307,7 +322,12 @@ def is_of_earlier_release(folder: Path) -> bool:
 
 
 def check_former_sites(folder: Path, content: dict[str, Any]) -> None:
-    """Raise `QuorumError` if job.json is that of an antifluorite on the wrong sites."""
+    """Raise `QuorumError` if a stored job simulated an antifluorite with swapped elements.
+
+    Args:
+        folder: the folder of the job, for the message.
+        content: the content of its job.json.
+    """
     structure, _, formula = str(content.get("crystal", "")).partition(",")[0].partition(" ")
     if formula.isalnum() and correct_former_formula(structure, formula):
         raise QuorumError(
@@ -317,7 +337,12 @@ def check_former_sites(folder: Path, content: dict[str, Any]) -> None:
 
 
 def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
-    """The stretches outside the data that a checkpoint lists, or else those in the log."""
+    """Return the intervals of steps in which a job had extrapolation warnings.
+
+    Args:
+        folder: the folder of the job. Its log is searched if the checkpoint has no such list.
+        checkpoint: the content of checkpoint.json.
+    """
     if "outside_data" in checkpoint:
         return [
             from_table(str(folder / CHECKPOINT), Departure, x) for x in checkpoint["outside_data"]
@@ -330,12 +355,15 @@ def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
 
 
 def _bytes(path: Path) -> bytes:
-    """Content of a file; empty if it does not exist."""
+    """Return the content of a file, which is empty if the file does not exist."""
     return path.read_bytes() if path.exists() else b""
 
 
 def _table(data: bytes) -> tuple[list[str], Array]:
-    """Names and (n, names) numbers; a last row that is still being written is left out."""
+    """Parse series.dat into the names of its columns and an array (n_rows, n_columns).
+
+    A last row that is still being written is left out.
+    """
     lines = data[: data.rfind(b"\n") + 1].decode().splitlines()
     header = [line for line in lines if line.startswith("#")] or [""]
     names = header[-1].lstrip("# ").split()
@@ -371,25 +399,27 @@ class JobFolder:
         self.path, self.job = root / job.name, job
 
     def lock(self) -> Any:
-        """Create the folder and lock it against other runs, until the result is closed."""
+        """Create the folder and lock it against other runs, until the returned lock is closed."""
         with files.writing(self.path, files.CONTINUE):
             self.path.mkdir(parents=True, exist_ok=True)
         return files.lock(self.path / ".lock")
 
     def status(self) -> str:
+        """Return the status of the job: "new", "running", "done" or "failed"."""
         return str(self.content().get("status", "new"))
 
     def content(self) -> dict[str, Any]:
-        """Content of job.json; empty if there is none."""
+        """Read job.json; the result is empty if there is no such file yet."""
         if not (self.path / JOB).exists():
             return {}
         return files.read_json(self.path / JOB, f"remove {self.path} to run the job again")
 
     def write(self, content: dict[str, Any]) -> None:
+        """Replace job.json with the given content."""
         files.write_json(self.path / JOB, content)
 
     def checkpoint(self) -> Checkpoint | None:
-        """The last checkpoint, or None; raises `QuorumError` if one of its files is damaged."""
+        """Read the last checkpoint, if any; raises `QuorumError` if its files are damaged."""
         path = self.path / CHECKPOINT
         if not path.exists():
             return None
@@ -413,12 +443,19 @@ class JobFolder:
         return checkpoint
 
     def n_rows(self, at: Checkpoint) -> int:
-        """Rows of series.dat that a checkpoint counts."""
+        """Count the rows that series.dat had at the checkpoint `at`."""
         lines = _bytes(self.path / SERIES)[: at.bytes].splitlines()
         return sum(not line.startswith(b"#") for line in lines)
 
     def finish_block(self, new: Checkpoint, rows: list[str], head: str) -> None:
-        """Append rows, then write the checkpoint that counts them. The state file must exist."""
+        """Append the rows of a block to series.dat, and then write the checkpoint.
+
+        Args:
+            new: the checkpoint after the block. Its state file must exist. Its length and checksum
+                of series.dat are updated in place.
+            rows: lines of text, each with its newline.
+            head: the header, which is written only if series.dat is still empty.
+        """
         data = ((head if new.bytes == 0 else "") + "".join(rows)).encode()
         if data:
             series = files.GrowingFile(self.path / SERIES, new.bytes)

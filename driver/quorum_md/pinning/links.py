@@ -22,7 +22,10 @@ _FORMAT = Format("quorum-md pin link", 1)
 
 @dataclass(frozen=True)
 class BulkLink:
-    """The potential less its surrogate for one bulk phase, per atom."""
+    """The correction from a surrogate to the potential for one bulk phase.
+
+    Energies are per atom, and are those of the potential minus those of the surrogate.
+    """
 
     n_evaluations: int  # of the potential
     n_atoms: int  # of the box in which it was evaluated
@@ -40,25 +43,26 @@ class BulkLink:
 
     @classmethod
     def read(cls, folder: str | Path) -> BulkLink | None:
-        """Return the link in the folder of a bulk run, if it has one."""
+        """Read link.json from the folder of a bulk run; return None if there is no such file."""
         path = Path(folder, LINK)
         if not path.exists():
             return None
         return from_table(str(path), cls, _FORMAT.read(path, "remove it, and run again"))
 
     def write(self, folder: Path) -> None:
+        """Write link.json into the folder of a bulk run."""
         write_json(folder / LINK, _FORMAT.stamped(asdict(self)))
 
     @property
     def shifts(self) -> FreeEnergies:
-        """The members, whose distances are judged."""
+        """The free energies of the members minus that of their mean, with their distances ε."""
         members_eV = np.array(self.members_eV)
         found = shifts_with_errors(members_eV, np.full(len(members_eV), self.member_error_eV))
         return replace(found, distances=np.array(self.distances), has_limit=True)
 
 
 class Correction(NamedTuple):
-    """The potential less its surrogate, per atom: in Δμ, and in the changes on melting."""
+    """The potential minus its surrogate, per atom: in Δμ, and in the changes on melting."""
 
     delta_mu_eV: Mean
     enthalpy_eV: Mean
@@ -69,9 +73,14 @@ class Correction(NamedTuple):
 def sum_links(
     phases: Sequence[tuple[Bulk, float]], temperature_K: float
 ) -> tuple[Correction | None, list[Reason]]:
-    """Return the correction by bulk runs with their shares in Δμ, and the doubts against it.
+    """Combine the corrections of the bulk phases from the surrogate to the potential.
 
-    There is no correction if a link is missing.
+    Args:
+        phases: each bulk run with its coefficient in Δμ = μ_solid − μ_liquid.
+        temperature_K: the temperature of these runs, for the messages.
+
+    Returns:
+        The correction, which is None if a link is missing, and the reasons to doubt the result.
     """
     found = [BulkLink.read(phase.job.folder) for phase, _ in phases]
     reasons = []
@@ -97,6 +106,6 @@ def sum_links(
 
 
 def _add_up(terms: Sequence[tuple[float, float]], factors: Array) -> Mean:
-    """Return the sum of independent values with errors, times factors."""
+    """Return the weighted sum of independent (value, error) pairs, with its standard error."""
     values, errors = np.transpose(terms)
     return Mean(float(factors @ values), float(np.linalg.norm(factors * errors)))

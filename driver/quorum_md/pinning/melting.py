@@ -100,11 +100,12 @@ class Point(WithReasons):
 
     @property
     def verdict(self) -> str:
+        """The verdict that follows from `all_reasons`, such as "ok" or "invalid"."""
         return verdict_of(self.all_reasons)
 
     @property
     def all_reasons(self) -> list[Reason]:
-        """The reasons, and the refusals if these leave no value."""
+        """The reasons for doubt, including the refusals of the runs if no Δμ is left."""
         refused = self.refused if self.delta_mu_eV is None else []
         return [
             *self.reason_details,
@@ -118,11 +119,12 @@ class Point(WithReasons):
 
     @property
     def good(self) -> list[PinnedRun]:
+        """The results of the pinned runs that were not refused."""
         return [run.mean for run in self.runs if run.mean is not None and not run.refused]
 
 
 def columns(points: Sequence[Any], *names: str) -> list[Array]:
-    """One array (n,) for each named attribute of points or runs; None becomes NaN."""
+    """Return an array (n_points,) for each named attribute of points or runs; None gives NaN."""
     return [np.array([getattr(p, name) for p in points], dtype=float) for name in names]
 
 
@@ -130,10 +132,11 @@ def point(
     jobs: Sequence[Job], solid: Bulk | None, liquid: Bulk | None, melts: Sequence[Bulk], *,
     discard: str | float = "auto", stress_GPa: float | None = None,
 ) -> Point:  # fmt: skip
-    """Combine the pinned runs of one temperature and one melt.
+    """Check the pinned `jobs` of one temperature and one melt, and combine them into one Δμ.
 
-    `liquid` has the nominal composition of the melt; `melts` are the bulk melts of all compositions
-    at this temperature. See `equilibrated` for `discard`, and `refusals` for `stress_GPa`.
+    `solid` and `liquid` are the bulk crystal and the bulk melt of the nominal composition. If
+    either is None, all jobs are refused. `melts` are the bulk melts of all compositions at this
+    temperature. See `equilibrated` for `discard`, and `refusals` for `stress_GPa`.
     """
     first, T, x = jobs[0], jobs[0].temperature_K, jobs[0].liquid_fraction
     result = Point(T, x, first_fraction(first) if x is None else x, None, None, [])
@@ -195,7 +198,7 @@ def point(
 
 
 def point_without_run(solid: Bulk, liquid: Bulk) -> Point | None:
-    """Return the state of a melt whose bulk runs leave a pinned run no chance; else None."""
+    """Return a refused point if these bulk runs rule out any pinned run, or else None."""
     refusal = checks.check_bulk(*phases_in_box(liquid.job, solid, liquid, ()))
     if refusal is None:
         return None
@@ -235,7 +238,7 @@ def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
 
 
 def _compute_shifts(run: Job) -> FreeEnergies:
-    """Return the free energies per atom of the members, less that of their mean."""
+    """Return the free energies per atom of the members, minus that of their mean."""
     driving = run["potential_eV"] if run.needs_centring else "mean"
     whole = free_energies(run.members_eV, kT_eV=run.kT_eV, reference=driving, n_atoms=run.n_atoms)
     mu = whole.per(run.n_atoms)
@@ -246,7 +249,7 @@ def _compute_shifts(run: Job) -> FreeEnergies:
 
 
 def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
-    """Return a reason against the members of a bulk run, with its job and key if it is short."""
+    """Add the job's name and advice to a reason, if it says that a bulk run is too short."""
     if reason.kind != Kind.SHORT_RUN:
         return reason
     fact = f"in {run.name}, {reason.fact}"
@@ -254,13 +257,13 @@ def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
 
 
 def _compute_enthalpy_shifts(run: Job) -> Shifts:
-    """Return the enthalpies per atom of the members, less that of their mean."""
+    """Return the enthalpies per atom of the members, minus that of their mean."""
     work_eV = run.enthalpy_eV - run["potential_eV"]
     return measure_enthalpy_shifts(run.members_eV, work_eV, run.kT_eV, run.n_atoms)
 
 
 def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
-    """Move Δμ from the driving potential to the committee, by bulk runs with their shares in it."""
+    """Correct Δμ from the driving potential to the committee's mean; `phases` as in `sum_links`."""
     assert result.delta_mu_eV is not None and result.error_eV is not None
     if not phases:
         fact = f"{result.temperature_K:g} K: Δμ is that of the driving potential, not the committee"
@@ -276,7 +279,7 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
 
 
 def _add_links(result: Point, phases: list[tuple[Bulk, float]]) -> None:
-    """Move a point from a surrogate to its potential, by bulk runs with their shares in Δμ."""
+    """Correct a point from the surrogate to the potential; `phases` as in `sum_links`."""
     change, reasons = sum_links(phases, result.temperature_K)
     result.reason_details += reasons
     if change is None:
@@ -326,7 +329,7 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
 
 
 def scatter(points: Iterable[Point]) -> Scatter:
-    """Pooled scatter of all points, except those whose seeds disagree by more than the rest."""
+    """Pool the scatter between seeds over all points, except those that scatter much more."""
     scatters = [p.seeds for p in points if p.seeds.freedom]
     while True:
         pooled = Scatter(sum(x.chi2 for x in scatters), sum(x.freedom for x in scatters))
@@ -341,7 +344,7 @@ def _scatters_more(own: Scatter, common: Scatter) -> bool:
 
 
 def widened(point: Point, common: Scatter) -> Point:
-    """Multiply the error by the common scatter factor, or by the point's own if that is larger."""
+    """Return a point with its error scaled by the pooled scatter factor, or its own if larger."""
     seeds = point.seeds if _scatters_more(point.seeds, common) else common
     if point.error_eV is None or seeds.factor == 1:
         return point
@@ -357,7 +360,7 @@ def widened(point: Point, common: Scatter) -> Point:
 
 
 def compare(control: Point, usual: Point | None) -> float | None:
-    """Δμ of a control minus the usual Δμ, in standard errors; None if either is refused."""
+    """Return Δμ of a control minus the usual Δμ, in standard errors; None if either has none."""
     if usual is None or usual.delta_mu_eV is None or control.delta_mu_eV is None:
         return None
     squared = (control.error_eV or 0.0) ** 2 + (usual.error_eV or 0.0) ** 2
@@ -402,6 +405,7 @@ class Branch(Restorable):
 
     @property
     def used(self) -> list[Point]:
+        """The points that have a Δμ and did not merely serve to find the temperature."""
         return [p for p in self.points if p.delta_mu_eV is not None and not p.is_scout]
 
     @property
@@ -411,6 +415,10 @@ class Branch(Restorable):
 
 
 def branch(points: list[Point]) -> Branch:
+    """Fit the melting temperature to the points of one melt, which are sorted by temperature.
+
+    If no fit is possible, `melting` of the result is None, and `reason` says why.
+    """
     result = Branch(points, np.full(len(points), np.nan))
     used = [p for p in result.used if p.error_eV]
     if not used:
@@ -464,7 +472,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
 
 
 def _list_model_doubts(points: Iterable[Point]) -> list[Reason]:
-    """The reasons of points whose runs left the data of the model, or were not centred well."""
+    """List the points' reasons that concern extrapolation, or the correction to the mean."""
     kinds = Kind.OUTSIDE_DATA, Kind.BRIEFLY_OUTSIDE_DATA, Kind.HIGHER_ORDERS
     return [*dict.fromkeys(x for p in points for x in p.reason_details if x.kind in kinds)]
 
@@ -498,7 +506,7 @@ def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
 
 
 def _line(T: Array, values: list[Mean]) -> tuple[Array, Array]:
-    """Line in T − T̄ (a constant for one temperature), highest power first, and its covariance."""
+    """Fit a line in T − T̄ (a constant for one T); return (slope, intercept) and covariance."""
     weights = [1 / max(mean.error, 1e-12) for mean in values]
     degree = min(1, len(np.unique(T)) - 1)
     y = [mean.value for mean in values]
@@ -536,7 +544,10 @@ class Liquidus(WithReasons):
 
 
 def ideal(x: Array, x_s: float) -> Array:
-    """x_s ln(x/x_s) + (1 − x_s) ln((1 − x)/(1 − x_s)), never positive."""
+    """Return x_s ln(x/x_s) + (1 − x_s) ln((1 − x)/(1 − x_s)), which is never positive.
+
+    Times −kT, this is the part of Δμ from ideal mixing, for a crystal x_s in a melt x.
+    """
     own = xlogy(x_s, x_s) + xlogy(1 - x_s, 1 - x_s)
     return xlogy(x_s, x) + xlogy(1 - x_s, 1 - x) - own
 
@@ -544,8 +555,14 @@ def ideal(x: Array, x_s: float) -> Array:
 def liquidus(
     branches: Sequence[Branch], x_s: float, fusions: Sequence[Fusion] = ()
 ) -> Liquidus | None:
-    """Fit a regular solution; None for fewer than three melts or too few points. `fusions` are
-    those of the crystal in its own melt, at temperatures without a pinned run in that melt."""
+    """Fit the liquidus of a regular solution; None for under three melts or too few points.
+
+    Args:
+        branches: the results of each melt.
+        x_s: the fraction of the first element in the crystal.
+        fusions: the changes on melting of the crystal into a melt of its own composition, at
+            temperatures without a pinned run in that melt.
+    """
     points = [p for b in branches for p in b.used]
     if len({p.liquid_fraction for p in points}) < 3:
         return None

@@ -29,7 +29,7 @@ def has_both_sides(runs: Sequence[PinnedRun]) -> bool:
 
 
 def _measure_gap(runs: Sequence[PinnedRun]) -> Mean:
-    """Return Δμ in eV of the runs that began with too little crystal, less that of the others."""
+    """Return Δμ in eV of the runs that began with too little crystal, minus that of the others."""
     values_eV, variances_eV2 = [], []
     for side in (-1, 1):
         own = [run for run in runs if run.run.side == side]
@@ -39,7 +39,11 @@ def _measure_gap(runs: Sequence[PinnedRun]) -> Mean:
 
 
 def measure_lag_eV(runs: Sequence[PinnedRun]) -> float:
-    """Return the error of Δμ by which the two sides differ beyond their noise; 0 for one side."""
+    """Estimate the error of Δμ per atom that is due to interfaces that lag behind the bias.
+
+    It is half the difference between the runs that began with too much and with too little crystal,
+    after the sampling noise is subtracted in quadrature. It is 0 without both kinds of run.
+    """
     if not has_both_sides(runs):
         return 0.0
     gap = _measure_gap(runs)
@@ -54,7 +58,7 @@ def _describe_gap(runs: Sequence[PinnedRun]) -> str:
 
 
 def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
-    """Return the doubt against the runs of one state if they are too short for their interfaces."""
+    """Return a reason for doubt if the runs of one state are too short for their interfaces."""
     place = f"{runs[0].run.temperature_K:g} K"
     is_two_sided = has_both_sides(runs)
     is_wave = runs[0].run.is_fourier_mode
@@ -74,7 +78,7 @@ def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
 
 
 def _describe_variance(runs: Sequence[PinnedRun]) -> str:
-    """Return words if Q lacks a part of its variance, which a slower motion must then have."""
+    """Return a phrase if var Q is clearly below kT/κ, which implies a slower motion; else ""."""
     squares = [(run.run["q"] - run.run["q"].mean()) ** 2 for run in runs]
     error = np.sqrt(sum(variance_of_mean(x) / x.mean() ** 2 for x in squares)) / len(runs)
     ratio = np.mean([run.variance_ratio for run in runs])
@@ -84,10 +88,10 @@ def _describe_variance(runs: Sequence[PinnedRun]) -> str:
 
 
 def _describe_energy(runs: Sequence[PinnedRun]) -> str:
-    """Return words unless the energy shows many moves of the interfaces.
+    """Return a phrase if the energy shows too few moves of the interfaces; else "".
 
-    The noise of the melt hides these in a Fourier mode. It also lets the interfaces wander by as
-    much, and so adds a known variance to the energy.
+    In a Fourier mode, the noise of the melt hides these moves. The same noise lets the interfaces
+    wander by as much, and so adds a known variance to the energy.
     """
     independent = sum(mean_of(run.run["potential_eV"]).independent for run in runs)
     if independent < INDEPENDENT_DOUBTFUL:
@@ -101,7 +105,12 @@ def _describe_energy(runs: Sequence[PinnedRun]) -> str:
 
 
 def _split_variance(box: PinnedRun) -> tuple[float, float, float]:
-    """Return variances of the energy in eV²: seen beyond the bulk, expected so, and of the bulk."""
+    """Return variances of the energy in eV², for a run that is pinned by a Fourier mode.
+
+    Returns:
+        The measured excess over the bulk phases, the excess that is expected of freely moving
+        interfaces, and the variance of the bulk phases.
+    """
     run, solid, liquid = box.run, box.solid, box.liquid
     parts = np.array([box.solid_fraction, 1 - box.solid_fraction])
     of_bulk_eV2 = parts @ [phase.run["potential_eV"].var() for phase in (solid, liquid)]

@@ -24,7 +24,10 @@ class MeltPlan:
 
     @property
     def bulk_fractions(self) -> tuple[float | None, ...]:
-        """The compositions of the bulk melts at each of its temperatures."""
+        """The compositions of the bulk melts to run: its own, and two nearby for the tangent.
+
+        The melt with the crystal's composition needs no tangent, and has only None.
+        """
         if self.fraction is None:
             return (None,)
         middle = min(max(self.fraction, _BESIDE), 1 - _BESIDE)
@@ -55,8 +58,9 @@ class Plan:
         return cls(melts, content.get("error_K", 0.0))
 
     def write(self, folder: Path) -> None:
+        """Write the plan to goal.json in an output folder."""
         write_json(folder / PLAN, _FORMAT.stamped(asdict(self)))
 
     def find(self, fraction: float | None) -> MeltPlan | None:
-        """Return the plan of a melt, if it has begun."""
+        """Return the plan of the melt with this `MeltPlan.fraction`; None if it has not begun."""
         return next((melt for melt in self.melts if melt.fraction == fraction), None)

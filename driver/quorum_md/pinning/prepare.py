@@ -55,7 +55,7 @@ class Ready:
     fixed: dict[str, Any]  # for job.json: settings and digests that must not change during a job
 
     def files(self) -> dict[str, str]:
-        """Digests of the files that a run reads, by name."""
+        """Return the digests of the files that a run reads, keyed by file name."""
         own, (name, _, digest) = Path(self.file.path).name, self.fixed["potential"].rpartition(" ")
         return {
             **self.fixed.get("plumed", {}),
@@ -66,9 +66,14 @@ class Ready:
 
 
 def make_ready(file: PinFile, scratch: Path | None = None) -> Ready:
-    """Run all checks that need no simulation; raises `QuorumError`.
+    """Build the box and the order parameter, and run all checks that need no dynamics.
 
-    A run with a goal gets the files of its order parameter in its output folder, or in `scratch`.
+    Args:
+        scratch: where a run with a goal writes the files of its default order parameter, if the
+            output folder lacks them. By default they go into the output folder.
+
+    Raises:
+        QuorumError: a check fails.
     """
     settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
     if not (settings.crystal.file or settings.crystal.lattice_A):
@@ -167,7 +172,10 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
 
 
 def identify_conditions(file: PinFile) -> dict[str, Any]:
-    """Return the fixed settings of a job that are known without building its box."""
+    """Return the entries of job.json that must not change and are known without the box.
+
+    These are the pressure, elements, masses, engine, interval of the rows and the potential.
+    """
     settings, potential = file.settings, file.settings.potential
     name = potential.script or potential.model
     place, shipped = file.place(name), DATA / f"{potential.model}.pt"
@@ -211,7 +219,14 @@ _FACTORS, _BETTER = (0.5, 0.6, 0.7, 0.8, 0.9, 1.1, 1.25, 1.4, 1.6, 1.8), 5.0
 
 
 def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[float, float]:
-    """Q of a warm crystal and of a disordered copy; `QuorumError` if they hardly differ."""
+    """Check that an order parameter tells crystal from melt, on randomly displaced atoms.
+
+    Returns:
+        Q of a slightly displaced crystal, and Q of a disordered copy.
+
+    Raises:
+        QuorumError: the two hardly differ, or Q depends on only some of the atoms of an element.
+    """
 
     def sampled(part: float) -> tuple[float, float, Any]:
         """Mean and deviation of Q over a few random displacements, and the atoms Q depends on."""
@@ -256,7 +271,7 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
 
 
 def _better_lengths(box: Box, variable: PinnedVariable) -> str:
-    """Advice on how to scale the cutoffs of a variable to this crystal; "" if they fit.
+    """Return advice on how to scale the cutoffs of a variable to this crystal; "" if they fit.
 
     Scaling all lengths of the input up by a factor is the same as scaling the crystal down by it.
     """
@@ -287,7 +302,11 @@ def _better_lengths(box: Box, variable: PinnedVariable) -> str:
 
 
 def _shaken(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
-    """Copy with random displacements of `part` nearest-neighbour distances; may be per atom."""
+    """Return a copy of the atoms with Gaussian displacements.
+
+    Args:
+        part: their standard deviation in nearest-neighbour distances, one number or one per atom.
+    """
     shaken = atoms.copy()
     noise = np.random.default_rng(seed).normal(size=(len(atoms), 3))
     shaken.positions += noise * (np.reshape(part, (-1, 1)) * nearest_distance(atoms))
@@ -305,17 +324,22 @@ HEAD = "#   T/K        Q_solid         Q_liquid          a        kappa/eV   wid
 
 
 def skip_transient(job: Job, column: str) -> Array:
-    """Cut the first fifth of a series, in which a bulk phase may still relax."""
+    """Return a column of a job without its first fifth, in which a bulk phase may still relax."""
     values = job[column]
     return values[len(values) // 5 :]
 
 
 def mean_edges(solid: Job) -> list[float]:
+    """Return the mean edges along x, y and z of a bulk solid, in Å."""
     return [float(skip_transient(solid, name).mean()) for name in ("lx_A", "ly_A", "lz_A")]
 
 
 def two_phases(box: Box, bulk: list[Job]) -> Atoms:
-    """The crystal as in the bulk solid, with room for the liquid in its upper half."""
+    """Return the start of a pinned run: the crystal, with room for the melt in its upper part.
+
+    Args:
+        bulk: the bulk solid, which gives the edges, and the bulk liquid, which gives the stretch.
+    """
     solid, liquid = (skip_transient(job, "volume_A3").mean() for job in bulk)
     return scaled(box, mean_edges(bulk[0]), float(liquid / solid))
 
@@ -326,9 +350,18 @@ def _q_and_std(bulk: Job) -> tuple[float, float]:
 
 
 def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[float, float, str]:
-    """κ (times `factor`, for controls), a, and their row of the table under `HEAD`.
+    """Choose the bias κ/2 (Q − a)² of a pinned run from its bulk runs.
 
-    Raises `QuorumError` if the bulk runs leave a pinned run no chance, or κ is too stiff.
+    Args:
+        bulk: the bulk solid and the bulk liquid.
+        factor: multiplies κ, for control runs.
+
+    Returns:
+        κ in eV per square of Q, the centre a, and a row of the table whose header is `HEAD`.
+
+    Raises:
+        QuorumError: no pinned run can pass with these bulk runs, κ is too stiff, or a given centre
+            is not between the phases.
     """
     (solid, liquid), file = bulk, ready.file
     kelvin, center = solid.temperature_K, file.settings.pin.center
@@ -361,7 +394,13 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
 def choose_kappa(
     file: PinFile, kelvin: float, difference: float, inertia: float, factor: float
 ) -> tuple[float, str]:
-    """κ and a phrase that explains it. A control has `factor` times the usual κ."""
+    """Return κ in eV per square of Q, and a phrase that says how it was chosen.
+
+    Args:
+        difference: Q of the solid minus Q of the liquid.
+        inertia: (ω Δt)²/κ, where ω is the frequency of Q in the bias and Δt the time step.
+        factor: multiplies κ, for control runs.
+    """
     pin = file.settings.pin
     if pin.kappa_eV is not None:
         kappa, origin = pin.kappa_eV, "kappa given"
@@ -380,7 +419,7 @@ def choose_kappa(
 
 
 def check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
-    """Refuse a melt that boils."""
+    """Raise `QuorumError` if the bulk liquid boils, judged by its volume against the solid's."""
     growth = liquid["volume_A3"][-1] / skip_transient(solid, "volume_A3").mean()
     if growth > MOST_GROWTH:
         raise file.error(
@@ -399,7 +438,7 @@ def has_frozen(ready: Ready, liquid: Job) -> bool:
 
 
 def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
-    """Refuse bulk runs that ended in the same phase, or in phases that Q does not see."""
+    """Raise `QuorumError` if both bulk runs ended in one phase, or Q does not tell them apart."""
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
     (crystal, disordered), difference = ready.values, q_s - q_l
     order = crystal - disordered
@@ -426,6 +465,12 @@ _MOLTEN = 4.0
 
 
 def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.0) -> list[Stage]:
+    """List the stages of a job, from its first step to the recorded production.
+
+    Args:
+        kappa_eV: κ of the bias κ/2 (Q − a)², in eV per square of Q. Bulk jobs ignore it.
+        center: the centre a of that bias.
+    """
     (crystal, disordered), box = ready.values, ready.box
     run, kelvin = ready.file.settings.run, job.temperature_K
 
@@ -479,6 +524,7 @@ def check_plugin(ready: Ready) -> None:
 
 
 def describe(ready: Ready) -> str:
+    """Return the text that summarises the crystal, box, order parameter and jobs of a run."""
     box, crystal, atoms = ready.box, ready.file.settings.crystal, ready.box.atoms
     counts = " ".join(f"{n} {e}" for e, n in atoms.symbols.formula.count().items())
     jobs = planned_jobs(ready.file)
@@ -519,7 +565,7 @@ def _n_steps(ready: Ready) -> int:
 
 
 def list_jobs(file: PinFile) -> str:
-    """A line for each planned job (number, name, status, attempt), and the next command to run."""
+    """Return a table of the planned jobs (number, name, status, attempt) and the next command."""
     lines, n_left = ["# number  job                                status    attempt"], 0
     for number, job in enumerate(planned_jobs(file)):
         content = JobFolder(file.folder, job).content()
@@ -533,14 +579,17 @@ def list_jobs(file: PinFile) -> str:
 
 
 def count_most_ranks(ready: Ready) -> int:
-    """Return the most ranks that ranks_per_job = "auto" gives to a job."""
+    """Return the largest number of MPI ranks that ranks_per_job = "auto" gives to a job."""
     if ready.file.settings.potential.engine != "lammps":
         return 1
     return read_force_field(ready.file).count_most_ranks(len(ready.box.atoms))
 
 
 def cost(ready: Ready, world: Any) -> str:
-    """Estimate the run time from a few steps of the crystal; all ranks return the same text."""
+    """Time a few steps of the crystal, and return a line that estimates the cost of the run.
+
+    All ranks of the MPI communicator `world` must call this, and all return the same text.
+    """
     check_plugin(ready)
     ranks = ready.file.settings.potential.ranks_per_job
     if ranks == "auto":
@@ -563,6 +612,7 @@ def cost(ready: Ready, world: Any) -> str:
 
 
 def _step_s(ready: Ready, group: Any) -> float:
+    """Measure the wall time of one step of the crystal on the ranks of `group`, in seconds."""
     job = Planned("solid", (*ready.file.settings.state.first_K, _TIMED_K)[0])
     scratch = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None
     folder = Path(group.bcast(scratch and scratch.name))

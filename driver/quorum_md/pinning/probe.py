@@ -32,7 +32,14 @@ from .jobs import JOB
 
 
 def probe_potential(file: PinFile, crystal: Atoms) -> ProbedFrame:
-    """Probe the potential; raises `QuorumError` if it does not fit the crystal or stored jobs."""
+    """Evaluate the potential on a test structure, by which later runs detect a change of it.
+
+    Args:
+        crystal: the atoms of the box. They give the test structure unless the folder has one.
+
+    Raises:
+        QuorumError: the potential does not fit the crystal, or differs from that of stored jobs.
+    """
     table = file.settings.potential
     n_members = _read_member_count(file)
     stored = None if n_members is None else read_probed_frame(file.folder)
@@ -58,7 +65,11 @@ def probe_potential(file: PinFile, crystal: Atoms) -> ProbedFrame:
 
 
 def find_members(file: PinFile) -> Members:
-    """Return the members of a run's probe. An engine that is used alone may need its own."""
+    """Return how the energies of the committee members are obtained in LAMMPS.
+
+    The stored probe of the run says so. Without one, as for an engine that is used alone, a
+    potential with pair_style hybrid/scaled is probed now.
+    """
     stored = read_probed_frame(file.folder)
     if not stored and any("hybrid/scaled" in x.words for x in read_force_field(file).lines):
         stored = probe_potential(file, build_box(file).atoms)

@@ -58,6 +58,7 @@ class Report(Restorable):
 
     @property
     def points(self) -> list[Point]:
+        """The points of all melts and temperatures, without the controls."""
         return [p for branch in self.branches for p in branch.points]
 
     @property
@@ -73,16 +74,22 @@ class Report(Restorable):
         return [sentence for p in points if not p.is_scout for sentence in p.refused]
 
     def next_temperature_K(self) -> float | None:
-        """Temperature to run next: Newton's root, at most 5 % beyond the temperatures so far.
+        """Return the temperature to run next: Newton's root, at most 5 % beyond those so far.
 
-        If all runs were refused: 3 % up if boxes froze, 3 % down if they melted, otherwise None.
+        If all runs were refused, it is 3 % higher if boxes froze, 3 % lower if they melted, and
+        midway if they froze below and melted above. Otherwise the result is None.
         """
         branch = next((b for b in self.branches if b.liquid_fraction is None), None)
         return find_next_temperature_K(branch, _STEP) if branch else None
 
 
 def find_next_temperature_K(branch: Branch, step: float) -> float | None:
-    """Return `Report.next_temperature_K` of any melt; `step` is the relative one after refusals."""
+    """Choose the next temperature of any melt, as `Report.next_temperature_K` does.
+
+    Args:
+        branch: the results of the melt so far.
+        step: the relative change of temperature if all runs were refused.
+    """
     if not branch.used:
         return _away_from_refused(branch.points, step)
     nearest = min(branch.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
@@ -98,7 +105,7 @@ def find_next_temperature_K(branch: Branch, step: float) -> float | None:
 
 
 def _away_from_refused(points: list[Point], step: float) -> float | None:
-    """A temperature above those at which boxes froze, and below those at which they melted."""
+    """Return a temperature above those at which boxes froze and below those where they melted."""
     kinds = {p.temperature_K: {_name_event(x) for r in p.runs for x in r.refused} for p in points}
     froze = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
     melted = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
@@ -109,7 +116,7 @@ def _away_from_refused(points: list[Point], step: float) -> float | None:
 
 
 def _name_event(refusal: Refusal) -> str:
-    """Return the kind of a refusal, or "froze" or "melted" if it is a bulk run that has done so."""
+    """Return "froze" or "melted" if a bulk run has done so, or else the kind of the refusal."""
     return next((x for x in ("froze", "melted") if refusal.numbers.get(x)), refusal.kind)
 
 
@@ -211,7 +218,10 @@ def _list_melts_without_runs(
     pinned: set[tuple[float | None, float, str]],
     plan: Plan,
 ) -> dict[tuple[float | None, float, str], Point]:
-    """Return the states that their bulk runs rule out, of melts that have no other pinned run."""
+    """Return a refused point for each planned state whose bulk runs rule out a pinned run.
+
+    Without a goal, only melts that have no pinned run at any temperature get such points.
+    """
     points = {}
     for (kind, T, x), liquid in bulks.items():
         own = plan.find(x)
@@ -225,7 +235,7 @@ def _list_melts_without_runs(
 
 
 def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
-    """A branch whose melting point names its committee."""
+    """Return a branch whose melting point records the model files of its committee."""
     if branch.melting is None:
         return branch
     origin = replace(branch.melting.origin, models=models)
@@ -241,7 +251,7 @@ _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
 
 def lines(report: Report) -> list[str]:
-    """The text of `quorum pin analyse`."""
+    """Return the lines that `quorum pin analyse` prints."""
     text: list[str] = []
     for branch in report.branches:
         text += [*_table(report, branch), *melting_lines(report, branch)]
@@ -284,7 +294,7 @@ def _with_error(value: float, error: float) -> str:
 
 
 def _delta_mu(p: Point) -> str:
-    """Δμ and its error as two columns, in meV."""
+    """Format Δμ and its error as two columns, in meV."""
     if p.delta_mu_eV is None or p.error_eV is None:
         return f"{'refused':>14}"
     mu, error, _ = rounded(1e3 * p.delta_mu_eV, 1e3 * p.error_eV, math.nan, 0.0)
@@ -310,6 +320,7 @@ def _table(report: Report, branch: Branch) -> list[str]:
 
 
 def melting_lines(report: Report, branch: Branch) -> list[str]:
+    """Return the lines on the melting point of one melt, with its errors and reasons for doubt."""
     fit, at = branch.melting, branch.at_melting
     if fit is None:
         return _wrapped(f"no melting point: {branch.reason}", "", "  ")
@@ -344,7 +355,7 @@ def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
 
 
 def caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
-    """Sentences on extrapolation, and on the size of the box."""
+    """Return warnings if T_m lies outside the runs' temperatures, or the box limits its error."""
     caveats, kelvins, T = [], [p.temperature_K for p in branch.used], fit.temperature_K
     low, high = min(kelvins), max(kelvins)
     if max(low - T, T - high) > max(2 * fit.statistical_error_K, _NEAR * T):
@@ -372,7 +383,7 @@ def collapsed(reasons: list[str]) -> list[str]:
 
 
 def both_errors(point: MeltingPoint) -> str:
-    """T_m as in "1941 ± 12 (sampling) ± 38 (model) K"; says so if there is no model error."""
+    """Format T_m as in "1941 ± 12 (sampling) ± 38 (model) K", or say that no model error exists."""
     if not len(point.members_K):
         value = _with_error(point.temperature_K, point.statistical_error_K)
         return f"{value} (sampling) K, no committee: no model error"
@@ -395,7 +406,7 @@ def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
 
 
 def numbers(report: Report) -> dict[str, Any]:
-    """All results, for `write_report`; energies per atom, Δμ = μ_solid − μ_liquid."""
+    """Return all results for `write_report`; energies are per atom, Δμ = μ_solid − μ_liquid."""
     return _named(report, "folder elements solid_fraction n_members n_evaluations refused") | {
         "melting": _melting_point(report, report.melting),
         "alloy": report._alloy and report._alloy.numbers(),
@@ -464,7 +475,7 @@ def _run(run: JudgedRun) -> dict[str, Any]:
 
 
 def draw(report: Report, path: str | Path) -> None:
-    """Draw a panel for each melt, and the liquidus, as .png, .pdf or .svg."""
+    """Draw Δμ(T) of each melt, and the liquidus if there are several, to a .png, .pdf or .svg."""
     melts = report.branches
     with style():
         figure, panels = new_panels(max(1, len(melts) + (len(melts) > 1)))

@@ -18,7 +18,7 @@ _SIGMA = 0.17  # Gaussian width of a neighbour's position, in nearest-neighbour 
 
 
 def sites(atoms: Atoms) -> list[Array]:
-    """Vectors (n, 3) in Å to the nearest neighbours, for each distinct site of a crystal."""
+    """Return the vectors (n_neighbours, 3) in Å to the nearest neighbours of each distinct site."""
     reach_A = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
     finder = NeighborList(cutoff=reach_A, full_list=True)
     first, vectors = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "iD")
@@ -33,8 +33,15 @@ def sites(atoms: Atoms) -> list[Array]:
 
 
 def write_input(atoms: Atoms, folder: Path) -> Path:
-    """Write a PLUMED input, and its reference files, that counts atoms surrounded as in this
-    perfect crystal. The simulated box must have the same axes."""
+    """Write a PLUMED input that counts the atoms whose neighbours lie as in a perfect crystal.
+
+    Args:
+        atoms: the perfect crystal. The simulated box must have the same axes.
+        folder: where the input and its reference files are written.
+
+    Returns:
+        The path of the input, whose count is the value "cv.morethan".
+    """
     references = []
     for number, vectors_A in enumerate(sites(atoms), 1):
         name = f"site-{number}.pdb"

@@ -12,7 +12,7 @@ from .probe import probe_potential
 
 
 def fixed_settings(ready: Ready, job: Planned) -> dict[str, Any]:
-    """Settings that must not change during a job."""
+    """Return the entries of job.json that must not change during a job, with any given bias."""
     if job.kind != "pinned":
         return ready.fixed
     pin = ready.file.settings.pin
@@ -21,7 +21,11 @@ def fixed_settings(ready: Ready, job: Planned) -> dict[str, Any]:
 
 
 def check_folder(ready: Ready) -> ProbedFrame:
-    """Check all jobs and probe the potential, so that no folder gets jobs of two inputs."""
+    """Check that no stored job has other input, so that a folder never mixes two inputs.
+
+    Returns:
+        The test structure and the results of the potential on it, from `probe_potential`.
+    """
     for job in planned_jobs(ready.file):
         check_unchanged(ready, JobFolder(ready.file.folder, job))
     return probe_potential(ready.file, ready.box.atoms)
@@ -46,9 +50,9 @@ def warn_of_changes(file: PinFile) -> None:
 
 
 def _describe_change(folder: JobFolder, fixed: dict[str, Any], file: PinFile) -> str:
-    """Return how a job differs from some settings, if it does.
+    """Return a sentence on the first setting in which a stored job differs from `fixed`, or "".
 
-    A job of 0.2.0 or earlier has only digests of whole scripts, and none of their commands.
+    A job.json without "force_field" has only digests of whole scripts, and none of their commands.
     """
     content = folder.content()
     has_same_commands = content.get("force_field", "") == fixed.get("force_field")

@@ -160,13 +160,13 @@ class _JobRun:
         return True
 
     def _seed(self, number: int) -> int:
-        """Seed of velocities and noise; it differs for each job, attempt and block."""
+        """Return a seed of velocities and noise that differs for each job, attempt and block."""
         name = zlib.crc32(self.folder.job.name.encode())
         sequence = np.random.SeedSequence([self.about["seed"], name, self.at.attempt, number])
         return int(sequence.generate_state(1)[0] % 900_000_000) + 1
 
     def _block(self) -> bool:
-        """Run some steps of a stage, and write a checkpoint."""
+        """Run one block of a stage and write a checkpoint; return False if the job stops early."""
         at, place, workflow = self.at, self.folder.path, self.workflow
         stage, run = self.stages[at.stage], workflow.settings.run
         # a melt that has frozen in an earlier attempt may have kept some of its order
@@ -244,7 +244,10 @@ class _JobRun:
             )
 
     def _choose_side(self, q: float) -> None:
-        """Put the centre beside the present Q: below it for every other seed, else above it."""
+        """Put the centre of the bias below the present Q for even-numbered runs, else above it.
+
+        The runs thus start with too much and too little crystal, so that slow interfaces show.
+        """
         job, kappa_eV = self.folder.job, self.about["kappa_eV"]
         width = (thermal_energy_eV(job.temperature_K) / kappa_eV) ** 0.5
         atoms = self.atoms
@@ -286,7 +289,7 @@ class Workflow(Groups):
                     return True
 
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
-        """Status and checkpoint of a job. A finished job continues if more steps are requested."""
+        """Return a job's status and checkpoint; a finished job resumes if it needs more steps."""
         check_unchanged(self.ready, folder)
         # a job of 0.2.0 gets the fingerprint of its commands, which a comment does not change
         if (content := folder.content()) and "force_field" in self.ready.fixed.keys() - content:
@@ -301,11 +304,11 @@ class Workflow(Groups):
         return folder.status(), at
 
     def fixed(self, job: Planned) -> dict[str, Any]:
-        """Settings that must not change during a job."""
+        """Return the entries of job.json that must not change during a job."""
         return fixed_settings(self.ready, job)
 
     def _judge(self, folder: JobFolder) -> Checkpoint | None:
-        """Judge a job that has ended: None if it is done, else the checkpoint of a new attempt."""
+        """Judge a job that has ended; return the checkpoint of a new attempt, or None if done."""
         content, job = folder.content(), folder.job
         attempt, refused = int(content["attempt"]), list(content["refused"])
         if job.kind == "pinned":
@@ -420,12 +423,15 @@ class Workflow(Groups):
         return self.share(jobs, self.run_job)
 
     def _sort_by_status(self, jobs: list[Planned]) -> tuple[list[Planned], int]:
-        """Return jobs with the unfinished ones first, and the number of those; else of all."""
+        """Return the jobs with the unfinished ones first, and the number of unfinished ones.
+
+        If all jobs are done, the number is that of all jobs.
+        """
         left = [job for job in jobs if JobFolder(self.file.folder, job).status() != "done"]
         return [*left, *(job for job in jobs if job not in left)], len(left or jobs)
 
     def _choose(self, pinned: list[Planned], *, starts: bool) -> list[Planned]:
-        """Write the table of biases; return the jobs of the first seed that cannot have one."""
+        """Choose the biases and write prepared.dat; return the first-seed jobs that get no bias."""
         lines = [f"# {self.ready.variable.text}", HEAD]
         refused: dict[Planned, QuorumError] = {}
         jobs = [job for job in pinned if not job.number]
@@ -447,7 +453,7 @@ class Workflow(Groups):
         return list(refused)
 
     def _check_before(self, job: Planned, kappa_eV: float, center: float, *, starts: bool) -> None:
-        """Raise, or report once, what the bulk runs have against a pinned job that is not done."""
+        """Raise, or warn once, if the bulk runs predict that an unfinished pinned job will fail."""
         if JobFolder(self.file.folder, job).status() == "done":
             return
         phases = self.bulk(job)
@@ -517,10 +523,14 @@ def run_file(
     only: str | None = None,
     after_round: Callable[[PinFile], bool] = lambda _: True,
 ) -> int:
-    """Run a file that has been read, as `run` does.
+    """Run the jobs of a pin.toml that has been read, and return the exit code as `run` does.
 
-    All ranks call `after_round` whenever all jobs so far are done. If it returns False, the run
-    stops.
+    The arguments `world`, `began` and `only` are those of `run`.
+
+    Args:
+        prepare: end when the bulk phases have run and the bias is chosen.
+        after_round: called by all ranks whenever all jobs planned so far are done. If it returns
+            False, the run stops.
     """
     crash = file.error("potential", "LAMMPS has crashed in its trial; check it with lmp alone")
     # paths in scripts begin in the folder of the run file
