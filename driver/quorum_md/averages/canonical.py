@@ -27,7 +27,7 @@ _SIGMAS = 3.5
 
 
 def barostat_doubt(ratio: float, error: float) -> Reason | None:
-    """Warning about a barostat for which −cov(V, P) is `ratio` kT; None if the ratio is near 1."""
+    """Return a reason if −cov(V, P)/kT, given as `ratio` ± `error`, differs from 1; else None."""
     if not _is_off(ratio, error):
         return None
     return Reason(
@@ -39,7 +39,7 @@ def barostat_doubt(ratio: float, error: float) -> Reason | None:
 
 
 def thermostat_doubt(ratio: float, error: float) -> Reason | None:
-    """Warning about a thermostat for which cov(K, K + U) is `ratio` ⟨K⟩ kT; None if that is near 1.
+    """Return a reason if cov(K, K + U)/(⟨K⟩ kT), given as `ratio` ± `error`, is below 1; or None.
 
     Ratios above 1 give no warning: K may count momenta that constraints remove.
     """
@@ -53,7 +53,7 @@ def thermostat_doubt(ratio: float, error: float) -> Reason | None:
 
 
 def fluctuation_doubt(growth: float, error: float) -> Reason | None:
-    """Warning about energies whose `growth_ratio` is not near 1; None if it is."""
+    """Return a reason if `growth` ± `error`, the result of `growth_ratio`, is not 1; else None."""
     if not _is_off(growth, error):
         return None
     return Reason(
@@ -64,7 +64,7 @@ def fluctuation_doubt(growth: float, error: float) -> Reason | None:
 
 
 def covariance_ratio(slow: Array, fast: Array, expected: float) -> tuple[float, float]:
-    """Ratio cov(slow, fast)/expected of two series (n,), and its standard error if 1 is right.
+    """Return cov(slow, fast)/expected of two series (n,), and its standard error if 1 is right.
 
     The squared error is the mean of two estimates. The first adds up independent frequencies, and
     is too large for a volume that rings with a steady amplitude. The second is that of the mean
@@ -73,9 +73,14 @@ def covariance_ratio(slow: Array, fast: Array, expected: float) -> tuple[float, 
     Both estimates grow with the covariance itself, so that they are too small for a ratio below 1.
     Two terms are added there: the uncertainty of the variance of `slow`, which is large if few
     frequencies hold its power, and twice the part of this variance that a short run lacks.
+
+    Args:
+        slow, fast: the volume and minus the pressure, or the total and the kinetic energy.
+        expected: their covariance in the correct ensemble.
     """
     n = len(slow)
-    slow, fast = slow - slow.mean(), fast - fast.mean()
+    slow = slow - slow.mean()
+    fast = fast - fast.mean()
     power, other = (np.abs(np.fft.rfft(series)[1:]) ** 2 for series in (slow, fast))
     ratio = float(np.mean(slow * fast)) / expected
     by_frequency = 2 * float((power * other).sum()) / n**4
@@ -89,11 +94,18 @@ def covariance_ratio(slow: Array, fast: Array, expected: float) -> tuple[float, 
 
 
 def growth_ratio(cold: Array, hot: Array, kT_cold: float, kT_hot: float) -> tuple[float, float]:
-    """Measured over expected difference between the enthalpies (n,) of two states, and its error.
+    """Test whether the enthalpies of two states differ as much as their fluctuations imply.
 
     Logistic regression gives the logarithm of the ratio of their distributions as a + b H, and b is
     compared with 1/kT_cold − 1/kT_hot. The standard error is infinite if the states hardly overlap,
     or if one has too few independent enthalpies to show how much they fluctuate.
+
+    Args:
+        cold, hot: (n,) and (m,) enthalpies in the two states.
+        kT_cold, kT_hot: thermal energies of the states, in the unit of the enthalpies.
+
+    Returns:
+        The measured slope b over the expected one, and the standard error of this ratio.
     """
     states = cold, hot
     if min(state.var() / float(variance_of_mean(state)) for state in states) < INDEPENDENT_DOUBTFUL:
@@ -102,7 +114,8 @@ def growth_ratio(cold: Array, hot: Array, kT_cold: float, kT_hot: float) -> tupl
     scale = float(enthalpy.std())
     terms = np.stack([np.ones(len(enthalpy)), (enthalpy - enthalpy.mean()) / scale])
     is_hot = np.repeat([0.0, 1.0], [len(cold), len(hot)])
-    fit, step = np.array([np.log(len(hot) / len(cold)), 0.0]), np.ones(2)
+    fit = np.array([np.log(len(hot) / len(cold)), 0.0])
+    step = np.ones(2)
     while np.abs(step).max() > 1e-6:  # Newton's method, for a convex function
         chance = 1 / (1 + np.exp(-fit @ terms))
         curvature = (chance * (1 - chance) * terms) @ terms.T
@@ -119,4 +132,5 @@ def growth_ratio(cold: Array, hot: Array, kT_cold: float, kT_hot: float) -> tupl
 
 
 def _is_off(ratio: float, error: float) -> bool:
+    """Return whether a ratio differs from 1 both significantly and by enough to matter."""
     return abs(ratio - 1) > max(_ALLOWED, _SIGMAS * error)

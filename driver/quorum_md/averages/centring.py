@@ -21,7 +21,7 @@ _SIGMAS = 3.0  # a measured third cumulant counts beyond so many standard errors
 
 
 class Centring(NamedTuple):
-    """The free energy per atom of the members' mean, less that of the driving potential."""
+    """The free energy per atom of the members' mean, minus that of the driving potential."""
 
     value_eV: float
     variance_eV2: float  # from sampling
@@ -29,7 +29,11 @@ class Centring(NamedTuple):
     distance: float  # largest ε of a member, or what its third cumulant implies if that is more
 
     def judge(self, where: str) -> list[Reason]:
-        """Return a reason if the run that these words name cannot tell of all members."""
+        """Return a reason if a member is too far from the driving potential, else an empty list.
+
+        Args:
+            where: words that name the run in the message.
+        """
         if self.distance <= DISTANCE_LIMIT:
             return []
         fact = (
@@ -42,7 +46,11 @@ class Centring(NamedTuple):
 
 
 def measure_centring(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Centring:
-    """Measure the centring from the energies (rows, K) of the members less the driving one."""
+    """Estimate the free energy per atom of the members' mean, relative to the driving potential.
+
+    Args:
+        gaps_eV: (n, K) energy of each member minus that of the driving potential, in n frames.
+    """
     h = np.column_stack([gaps_eV, gaps_eV.mean(axis=1)]) / kT_eV
     centred = h - h.mean(axis=0)
     squares = centred**2 + variance_of_mean(h)  # about the true mean
@@ -63,9 +71,13 @@ def measure_centring(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Centring:
 def judge_average(
     run: CommitteeRun, n_atoms: int, order: int, width: float, error: float
 ) -> list[Reason]:
-    """Return a reason if the expansion of an average to this order does not reach the mean.
+    """Return a reason if an average cannot be reweighted to the mean of the members.
+
+    This is so if the mean is too far from the driving potential, or if the orders that the cumulant
+    expansion omits are estimated to exceed `error`. Otherwise the list is empty.
 
     Args:
+        order: order of the cumulant expansion.
         width: the standard deviation of the observable, times its `thermal_share`.
         error: the sampling error and the model error of the average together.
     """
@@ -82,6 +94,14 @@ def judge_average(
 
 
 def centre_series(series: Array, gaps_eV: Array, kT_eV: float) -> Array:
-    """Return rows (n, …) whose mean is that of a series under the members' mean, to first order."""
+    """Correct a series to first order, so that it averages as under the mean of the members.
+
+    Args:
+        series: (n, …) an observable in the frames of a run.
+        gaps_eV: (n, K) energy of each member minus that of the driving potential.
+
+    Returns:
+        (n, …) the corrected series.
+    """
     h = gaps_eV.mean(axis=1) / kT_eV
     return np.asarray(series - ((series - series.mean(axis=0)).T * (h - h.mean())).T)

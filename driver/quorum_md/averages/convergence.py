@@ -17,7 +17,9 @@ from .moments import Chunk, SeriesSums, Sums, block_sums, concat_blocks
 from .reweighting import Reweighted, by_method, summarise, with_mean
 from .timeseries import MAX_BLOCKS
 
-_RECOGNISED = 64  # first frames, which show if the members are a linear response, or are rounded
+_INSPECTED_FRAMES = (
+    64  # first frames, which show if the members are a linear response, or are rounded
+)
 
 
 class RunningAverage:
@@ -84,7 +86,8 @@ class RunningAverage:
         a = with_mean(values) if self.paired else values.reshape(*axes, -1)
         change = differences(energies, driving)
         if first:
-            self._shape, self._origin = values.shape[len(axes) :], a[0]
+            self._shape = values.shape[len(axes) :]
+            self._origin = a[0]
             self._offset = change.mean(axis=0)
         self._agree = self._agree and not np.ptp(energies, axis=1).any()
         h = (change - self._offset) / self.kT_eV
@@ -92,22 +95,22 @@ class RunningAverage:
             h[:, -1] = 0.0
         self._sum_up((w, h, a - self._origin, np.empty((len(w), 0))))
         self._overlap.add(w, h[:, :-1])
-        self._first_eV += energies[: max(0, _RECOGNISED - self.n_frames)].tolist()
+        self._first_eV += energies[: max(0, _INSPECTED_FRAMES - self.n_frames)].tolist()
         self.n_frames += len(w)
 
     def _sum_up(self, chunk: Chunk) -> None:
+        """Add frames to the block sums, and join the blocks in pairs if there are too many."""
         if self._rest is not None:
             pairs = zip(self._rest, chunk, strict=True)
             chunk = cast(Chunk, tuple(np.concatenate(pair) for pair in pairs))
-        before, new = sum(map(len, self._blocks)), len(chunk[0]) // self._length
+        before = sum(map(len, self._blocks))
+        new = len(chunk[0]) // self._length
         full = before + new > 2 * MAX_BLOCKS
         if full and (before + new) % 2 and new:
             new -= 1  # blocks can only be joined in pairs
         end = new * self._length
-        whole, self._rest = (
-            cast(Chunk, tuple(x[rows].copy() for x in chunk))
-            for rows in (slice(end), slice(end, None))
-        )
+        whole = cast(Chunk, tuple(x[:end].copy() for x in chunk))
+        self._rest = cast(Chunk, tuple(x[end:].copy() for x in chunk))
         if new:
             self._blocks.append(block_sums(whole, self._length, self.method != "cumulant"))
         if full and (before + new) % 2 == 0:
@@ -115,7 +118,7 @@ class RunningAverage:
             self._length *= 2
 
     def result(self) -> Reweighted:
-        """Mean, errors and verdict of all frames so far.
+        """Return the mean, the errors and the verdict of all frames so far.
 
         Raises:
             QuorumError: fewer than two frames, or members that are identical.
@@ -125,7 +128,8 @@ class RunningAverage:
             raise QuorumError(f"running average: got {n} frame(s), expected 2 or more")
         if len(self._offset) > 2 and self._agree:
             raise QuorumError(ALIKE)
-        overlap, blocks = self._overlap.result(), concat_blocks(self._blocks)
+        overlap = self._overlap.result()
+        blocks = concat_blocks(self._blocks)
         overlap = replace(overlap, rounding=rounding_kT(np.array(self._first_eV), self.kT_eV))
         parts = [blocks.total()]
         if self._rest is not None and (n_rest := len(self._rest[0])):

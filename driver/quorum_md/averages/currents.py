@@ -25,11 +25,13 @@ _LONG_BLOCKS = 0.3
 
 
 def zero_frequency(runs: Sequence[ArrayLike]) -> tuple[float, float, float]:
-    """Power at frequency zero, S(0) = Σ_t ⟨x_0 x_t⟩ over all lags, of a current x with mean 0.
+    """Estimate S(0) = Σ_t ⟨x_0 x_t⟩ over all lags, the power at frequency 0 of a current x.
 
     The frames are first averaged over blocks, which removes fast vibrations. Means over a block,
     times the root of its length, have the same S(0) as the frames. Autoregressive models are fitted
     to them: x_t = Σ_k a_k x_{t−k} + noise of variance σ², for which S(0) = σ²/(1 − Σ a_k)².
+
+    The current must have the mean 0.
 
     Args:
         runs: arrays (n, R) of R equivalent components, such as x, y and z, equally spaced in time.
@@ -41,17 +43,18 @@ def zero_frequency(runs: Sequence[ArrayLike]) -> tuple[float, float, float]:
     Source: orders are weighted by Akaike's criterion, doi:10.1109/TAC.1974.1100705.
     """
     series = [finite("current", run, "frames", "components") for run in runs]
-    n_frames, shortest = sum(map(len, series)), min(map(len, series), default=0)
+    n_frames = sum(map(len, series))
+    shortest = min(map(len, series), default=0)
     if n_frames < _FEWEST_FRAMES or shortest < _FEWEST_BLOCKS_OF_RUN:
         raise QuorumError(f"current: {n_frames} frames are too few, expected {_FEWEST_FRAMES}")
     if not any(run.any() for run in series):
         raise QuorumError("current: is 0 in all frames")
 
     def fit(length: int) -> tuple[float, float, float, int]:
-        """ln S(0), its variance, ln of the mean square, and the number of blocks."""
+        """Return ln S(0), its variance, ln of the mean square, and the number of blocks."""
         blocks = [np.sqrt(length) * block_means(run, length) for run in series]
         square = sum(float((x**2).sum()) for x in blocks) / sum(x.size for x in blocks)
-        return *_autoregressive(blocks), float(np.log(square)), sum(map(len, blocks))
+        return *_fit_autoregressive(blocks), float(np.log(square)), sum(map(len, blocks))
 
     length = max(1, min(n_frames // _BLOCKS, shortest // _FEWEST_BLOCKS_OF_RUN))
     level, variance, square, n_blocks = fit(length)
@@ -66,13 +69,14 @@ def zero_frequency(runs: Sequence[ArrayLike]) -> tuple[float, float, float]:
     return float(np.exp(level)), float(np.sqrt(variance)), float(times)
 
 
-def _autoregressive(runs: Sequence[Array]) -> tuple[float, float]:
-    """ln S(0) of a current from its runs (n, R), and the variance of ln S(0).
+def _fit_autoregressive(runs: Sequence[Array]) -> tuple[float, float]:
+    """Estimate ln S(0) of a current from its runs (n, R), and the variance of ln S(0).
 
     The models are fitted by Burg's recursion. A fit to autocovariances would fail for a smooth
     current: the ends of a run disturb them by more than the noise of the model.
     """
-    shortest, count = min(map(len, runs)), sum(run.size for run in runs)
+    shortest = min(map(len, runs))
+    count = sum(run.size for run in runs)
     most = min(_MOST_ORDERS, sum(map(len, runs)) // 10, shortest // 2)
     noise = sum(float((run**2).sum()) for run in runs) / count
     rest, precision = 1.0, 0.0  # 1 − Σ a_k; the sum of the inverse covariance matrix of p frames
@@ -87,7 +91,8 @@ def _autoregressive(runs: Sequence[Array]) -> tuple[float, float]:
         last = 2 * product / squares  # a_p
         residuals = [(x - last * y, y - last * x) for x, y in pairs]
         precision += rest**2 / noise
-        noise, rest = noise * (1 - last**2), rest * (1 - last)
+        noise = noise * (1 - last**2)
+        rest = rest * (1 - last)
         variance = (2 + 4 * noise * precision / rest**2) / count
         models.append((count * np.log(noise) + 2 * p, np.log(noise / rest**2), variance))
     criterion, levels, variances = np.array(models[min(_FEWEST_ORDERS, len(models) - 1) :]).T

@@ -36,7 +36,7 @@ def compute_distances(sigma_h: ArrayLike, n_atoms: int) -> Array:
 
 
 def measure_distances(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Array:
-    """Return ε of each member, from their energies (n, K) less the sampled one."""
+    """Return ε (K,) of each member, from its energies minus the sampled potential's (n, K)."""
     return compute_distances(gaps_eV.std(axis=0, ddof=1) / kT_eV, n_atoms)
 
 
@@ -56,7 +56,12 @@ def find_far_members(distances: Array, limit: float = DISTANCE_LIMIT) -> list[in
 
 
 def name_members(members: Sequence[int], names: Sequence[str] = ()) -> str:
-    """Return "member 2 (b.eam)" or "members 2, 0 and 1"; of many, the first few and a count."""
+    """Return "member 2 (b.eam)" or "members 2, 0 and 1"; of many, the first few and a count.
+
+    Args:
+        members: indices of the members to list; at least one.
+        names: names of all members of the committee, if they have any.
+    """
     *others, last = (f"{k} ({names[k]})" if names else str(k) for k in members[:N_TRIAL_MEMBERS])
     if len(members) > N_TRIAL_MEMBERS:
         return f"members {', '.join([*others, last])} and {len(members) - N_TRIAL_MEMBERS} more"
@@ -103,42 +108,50 @@ def _format_distance(distance: float) -> str:
 # and the second order of the energy a is exactly σ_a var h/√(1.5 N). Both serve as estimates for
 # any sum over the atoms of a uniform phase.
 
-_MOST_HEAT = 4.5  # configurational k per atom, beyond which a transition is near; liquids: 2 to 3.5
-_USUAL_HEAT = 3.0  # the same, up to which the limit of the distance holds as it stands
-FEWEST_ATOMS = 30
-_FEWEST_BINS = 50  # of a curve
+# Configurational heat capacities per atom in k_B; liquids have 2 to 3.5.
+_MOST_HEAT_KB = 4.5  # beyond this, a transition is near
+_USUAL_HEAT_KB = 3.0  # up to this, `DISTANCE_LIMIT` applies without a correction
+FEWEST_ATOMS = 30  # smaller systems do not count as bulk
+_FEWEST_BINS = 50  # an observable with so many components counts as a curve
 _SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
 
 
 def thermal_share(values: Array, run: CommitteeRun) -> float:
-    """The part of that second order which an observable (n, m) has, by how it follows the energy.
+    """Estimate the second order of an observable (n, m), as a fraction of that of the energy.
 
-    A volume hardly does, and was measured to have a third of it. The bins of g(r), which
-    fluctuate mostly by their counts, have less than a fifth.
+    Both are in units of their standard deviation. The estimate is the correlation of the observable
+    with the energy, but at least 0.5, or 0.25 for a curve. A volume hardly follows the energy, and
+    was measured to have a third of its second order. The bins of g(r), which fluctuate mostly by
+    their counts, have less than a fifth.
     """
     least = 0.25 if values.shape[1] >= _FEWEST_BINS else 0.5
-    energies_eV, values = run.driving_eV - run.driving_eV.mean(), values - values.mean(axis=0)
+    energies_eV = run.driving_eV - run.driving_eV.mean()
+    values = values - values.mean(axis=0)
     scale = np.linalg.norm(energies_eV) * np.linalg.norm(values)
     return max(least, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
 
 
 def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None = None) -> float:
-    """1.5 N of a harmonic crystal that is as uniform as this system; 0 if it is not uniform.
+    """Return 1.5 N of the harmonic crystal that stands for this system; 0 if it is not uniform.
 
-    Sums over many independent atoms are Gaussian, unlike energies that a defect or two phases
-    dominate. Atoms that fluctuate together, as they do near a transition, raise the heat capacity.
-    So does the thermal expansion of a liquid, which its volumes (n,) tell apart.
+    The result serves `estimate_second_orders`. Sums over many independent atoms are Gaussian,
+    unlike energies that a defect or two phases dominate. Atoms that fluctuate together, as they do
+    near a transition, raise the heat capacity, and count as fewer atoms.
+
+    Args:
+        liquid_volumes: (n,) volumes, if the system is a liquid. Its thermal expansion also raises
+            the heat capacity, and the volumes tell this part from collective fluctuations.
     """
     if n_atoms < FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
         return 0.0
     rows = slice(None, None, block_length(run.n_frames))
     heat = (run.driving_eV[rows] / run.kT_eV).var() / n_atoms
-    if heat > _MOST_HEAT or not has_gaussian_energies(run):
+    if heat > _MOST_HEAT_KB or not has_gaussian_energies(run):
         return 0.0
     size = float(HARMONIC_HEAT_KB * n_atoms * HARMONIC_HEAT_KB / max(heat, HARMONIC_HEAT_KB))
-    if heat > _USUAL_HEAT and liquid_volumes is not None and 0 < np.ptp(liquid_volumes[rows]):
+    if heat > _USUAL_HEAT_KB and liquid_volumes is not None and 0 < np.ptp(liquid_volumes[rows]):
         heat *= 1 - np.corrcoef(run.driving_eV[rows], liquid_volumes[rows])[0, 1] ** 2
-    if heat > _USUAL_HEAT:  # domains may fluctuate together, and count as fewer atoms
+    if heat > _USUAL_HEAT_KB:  # domains may fluctuate together, and count as fewer atoms
         h = run.reduced(rows)
         if np.delete(h, run.own_runs, axis=1).std(axis=0).max() > DISTANCE_LIMIT * np.sqrt(size):
             return 0.0
@@ -146,7 +159,7 @@ def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None 
 
 
 def select_heaviest_run(run: CommitteeRun) -> slice:
-    """Return the rows of the pooled run that has the most weight; all, if they are of one state."""
+    """Return the frames of the pooled run with the most weight; all frames if of one state."""
     if run.weights.one_state:
         return slice(0, run.n_frames)
     ends = np.cumsum([0, *run.weights.lengths])
@@ -155,7 +168,7 @@ def select_heaviest_run(run: CommitteeRun) -> slice:
 
 
 def has_gaussian_energies(run: CommitteeRun) -> bool:
-    """True if the energy and every h are Gaussian, in the run that has the most weight."""
+    """Return whether the energy and every member's h are Gaussian, in the run with most weight."""
     rows = select_heaviest_run(run)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
     series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
@@ -168,25 +181,32 @@ def has_gaussian_energies(run: CommitteeRun) -> bool:
 def _is_gaussian(scaled: Array) -> bool:
     """True if no column (n, m), of mean 0 and variance 1, has a clear skewness or kurtosis."""
     error2 = np.maximum(variance_of_mean(scaled), 1 / len(scaled))
-    skewness, kurtosis = (scaled**3).mean(axis=0), (scaled**4).mean(axis=0) - 3
+    skewness = (scaled**3).mean(axis=0)
+    kurtosis = (scaled**4).mean(axis=0) - 3
     # the sample kurtosis of a Gaussian has a long tail towards large values
     shapes = np.array([np.abs(skewness), np.maximum(-kurtosis, kurtosis / 3)])
     return bool((shapes < np.maximum(_SHAPE, _SIGMAS * np.sqrt(np.outer([6, 24], error2)))).all())
 
 
 def estimate_second_orders(size: float, sigma_h: Array, sigma_a: float) -> Array:
-    """Return the second order (K,) of each member; the arguments are those of `nonlinearity`."""
+    """Estimate the second order (K,) of each member's cumulant expansion, in a uniform phase.
+
+    The arguments are those of `nonlinearity`. The result is 0 if `size` is 0.
+    """
     return np.asarray(sigma_a * sigma_h**2 / np.sqrt(size or np.inf))
 
 
 def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float) -> float:
-    """Estimate of the spread of the higher orders over its limit; infinite if there is none.
+    """Estimate the spread of the higher orders over the members, relative to its limit.
 
     The second order has one sign, so that only its differences between members count. The third
     has the sign of each member's deviation, and is all that two members at one distance differ by.
 
     A defect gives a model error that falls as 1/N, and so does the estimate of the second order.
     A larger box around it therefore lowers nothing.
+
+    The limit is `ADDS_A_QUARTER` times the model error, so a result below 1 is harmless. It is
+    infinite if the system is not uniform or the model error is not resolved.
 
     Args:
         size: the result of `harmonic_size`.

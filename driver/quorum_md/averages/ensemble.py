@@ -48,7 +48,8 @@ def finite(name: str, values: ArrayLike, *shape: int | str) -> Array:
         raise QuorumError(f"{name}: got shape {array.shape}, expected {expected}")
     good = np.isfinite(array)
     if not good.all():
-        first, number = np.argwhere(~good)[0].tolist(), (~good).sum()
+        first = np.argwhere(~good)[0].tolist()
+        number = (~good).sum()
         raise QuorumError(
             f"{name}: {number} value(s) are not finite, first at index {first}; leave these out"
         )
@@ -56,7 +57,10 @@ def finite(name: str, values: ArrayLike, *shape: int | str) -> Array:
 
 
 def thermal_energy(kT_eV: float) -> float:
-    """Check that kT can be in eV: 1 mK to 116 000 K. Other numbers are mostly in K or meV."""
+    """Return `kT_eV` as a float, or raise `QuorumError` if it cannot be a thermal energy in eV.
+
+    The range is 1 mK to 116 000 K. Numbers outside it are mostly in K or meV.
+    """
     if not isinstance(kT_eV, Real) or not 1e-7 <= kT_eV <= 10.0:
         raise QuorumError(f"kT_eV: got {kT_eV!r}, expected a thermal energy in eV (0.026 at 300 K)")
     return float(kT_eV)
@@ -133,7 +137,7 @@ class FrameWeights(Restorable):
     is_bounded: bool = False  # many frames have the largest weight, so that none can be missing
 
     def sources(self) -> list[tuple[list[slice], ExchangeFrames | None]]:
-        """Independent sources of frames, each as the slices of its runs.
+        """Return the independent sources of frames, each as its runs (slices) and its exchange.
 
         A replica exchange is one source, whose runs are its states. Any other run is a source of
         its own, with None in place of an exchange.
@@ -147,8 +151,12 @@ class FrameWeights(Restorable):
         return sources + [([run], None) for k, run in enumerate(runs) if k not in exchanged]
 
     def part(self, rows: NDArray[np.intp]) -> FrameWeights:
-        """Weights of a subset of the frames, in their order. MBAR counts are scaled to its size."""
-        ends, share = np.cumsum(self.lengths), len(rows) / len(self.values)
+        """Return the weights of the frames with the increasing indices `rows`.
+
+        The MBAR counts are scaled to the size of this subset.
+        """
+        ends = np.cumsum(self.lengths)
+        share = len(rows) / len(self.values)
         lengths = np.bincount(np.searchsorted(ends, rows, "right"), minlength=len(ends))
         number = np.full(len(self.values) + 1, -1)
         number[rows] = np.arange(len(rows))
@@ -166,9 +174,10 @@ class FrameWeights(Restorable):
         )
 
     def response(self) -> Array:
-        """(S, S) change of −f per excess of the sums of the states' weights over 1.
+        """Return the matrix (S, S) by which the MBAR free energies respond to noise.
 
-        f are the reduced free energies of the S states.
+        If the weights of each state sum to 1 + δ, the reduced free energies f of the S states
+        change by minus this matrix times δ.
         """
         n_states = len(self.counts)
         overlap = self.states.T @ self.states * self.counts
@@ -176,7 +185,7 @@ class FrameWeights(Restorable):
 
 
 def known_weights(values: Array, lengths: Sequence[int] | None = None) -> FrameWeights:
-    """`FrameWeights` from weights (n,) that are known functions of the frame.
+    """Make `FrameWeights` from weights (n,) that are known functions of the frame.
 
     Args:
         lengths: frames of each run, if several were put one after another.
@@ -186,7 +195,7 @@ def known_weights(values: Array, lengths: Sequence[int] | None = None) -> FrameW
 
 
 def _of_one_state(exponent: Array, lengths: Sequence[int] | None) -> FrameWeights:
-    """Weights e^exponent of frames of one state."""
+    """Return the weights e^exponent of frames that were all sampled in one state."""
     weights = known_weights(np.exp(exponent - exponent.max(initial=-np.inf)), lengths)
     if sum(weights.lengths) != len(exponent) or min(weights.lengths) < 2:
         raise QuorumError(
@@ -198,7 +207,7 @@ def _of_one_state(exponent: Array, lengths: Sequence[int] | None) -> FrameWeight
 def bias_weights(
     bias_eV: ArrayLike, *, kT_eV: float, lengths: Sequence[int] | None = None
 ) -> FrameWeights:
-    """Weights e^{+V_bias/kT} that undo a bias.
+    """Return the weights e^{+V_bias/kT} that undo a bias.
 
     Args:
         bias_eV: (n,) energy of the bias in each frame (PLUMED's column ``….bias``). It must be a
@@ -220,7 +229,7 @@ def temperature_weights(
     target_kT_eV: float,
     lengths: Sequence[int] | None = None,
 ) -> FrameWeights:
-    """Weights that carry frames from one temperature to another.
+    """Return the weights that carry frames from one temperature to another.
 
     Args:
         reference_energies_eV: (n,) energies V of the potential that drove the run; at constant
@@ -236,7 +245,7 @@ def temperature_weights(
 def mbar_weights(
     reduced_energies: ArrayLike, counts: Sequence[int], target: ArrayLike
 ) -> FrameWeights:
-    """Weights of frames pooled from several states (temperatures, pressures, biases).
+    """Compute MBAR weights of frames pooled from several states (temperatures, pressures, biases).
 
     The states count as independent runs. If they exchanged configurations, errors come out too
     small: then use `replace(weights, exchanges=exchanges_of(…))`.
@@ -261,7 +270,8 @@ def mbar_weights(
     state = np.ndim(target) == 0 and target in range(len(u))
     target_u = finite("target", u[int(np.asarray(target))] if state else target, u.shape[1])
     sampled = number > 0
-    u, counted = u[sampled], number[sampled].astype(float)
+    u = u[sampled]
+    counted = number[sampled].astype(float)
     # Shifting a frame changes nothing, and shifting a state changes its free energy alone. Both
     # shifts avoid free energies that are small differences of large numbers.
     shift = u.min(axis=0)
@@ -292,24 +302,32 @@ class CommitteeRun:
 
     @property
     def n_members(self) -> int:
+        """The number K of members; 1 without a committee."""
         return self.energies_eV.shape[1]
 
     @property
     def n_frames(self) -> int:
+        """The number n of frames."""
         return self.energies_eV.shape[0]
 
     @cached_property
     def is_linear(self) -> bool:
-        """True if the members count to first order only; see `members`."""
+        """True if the members are a linear response of one model, and their mean drove the run.
+
+        Such members count to first order only; see the module `members`.
+        """
         if not are_linear(self.energies_eV):
             return False
         # the energies of the mean may also be given as numbers, which are rounded
         return bool(np.std(self.energies_eV.mean(axis=1) - self.driving_eV) < 0.05 * self.kT_eV)
 
     def reduced(self, rows: FrameRows) -> Array:
-        """(c, K + 1) h = (V − V_ref)/kT of the K members and, last, of their mean.
+        """Return h = (V − V_ref)/kT in the c frames `rows`.
 
         The weighted mean over all frames is subtracted: a constant in an energy changes no average.
+
+        Returns:
+            (c, K + 1) h of the K members and, last, of their mean.
         """
         h = differences(self.energies_eV[rows], self.driving_eV[rows])
         h -= self.offset_eV
@@ -325,7 +343,17 @@ def ensemble(
     reference: str | int | ArrayLike,
     weights: ArrayLike | FrameWeights | None,
 ) -> CommitteeRun:
-    """Check the arguments that `reweight` and others share, and make a `CommitteeRun` of them."""
+    """Check the arguments that `reweight` and others share, and make a `CommitteeRun` of them.
+
+    Args:
+        member_energies_eV: (n, K) energies of the members in n frames.
+        reference: the potential that drove the run, as in `reference_energies`.
+        weights: (n,) weights of the frames, on any scale; equal if None.
+
+    Raises:
+        QuorumError: wrong shapes, NaN, fewer than two frames, identical members, negative weights,
+            or a kT that is not in eV.
+    """
     kT = thermal_energy(kT_eV)
     energies = finite("member_energies_eV", member_energies_eV, "frames", "members")
     n_frames, n_members = energies.shape
@@ -351,7 +379,13 @@ def ensemble(
 
 
 def differences(energies: Array, driving: Array) -> Array:
-    """(n, K + 1) V − V_ref of the members and of their mean, without rounding large energies."""
+    """Subtract the driving energies (n,) from the energies (n, K) of the members.
+
+    The mean is taken after the subtraction, so that large energies cause no rounding error.
+
+    Returns:
+        (n, K + 1) V − V_ref of the members and, last, of their mean.
+    """
     result = np.empty((len(energies), energies.shape[1] + 1))
     np.subtract(energies, driving[:, None], out=result[:, :-1])
     result[:, -1] = result[:, :-1].mean(axis=1)
@@ -359,15 +393,15 @@ def differences(energies: Array, driving: Array) -> Array:
 
 
 def chunks(end: int, size: int, begin: int = 0) -> Iterator[slice]:
-    """Consecutive slices of at most `size` frames."""
+    """Yield consecutive slices of at most `size` frames that cover `range(begin, end)`."""
     for start in range(begin, end, size):
         yield slice(start, min(start + size, end))
 
 
 def check_method(method: str, order: int, methods: Sequence[str] = METHODS) -> str:
-    """Check a method and an order, and return the method.
+    """Check that `method` is one of `methods` and `order` is 1 or 2, and return the method to use.
 
-    "auto" with a second order is the cumulant expansion: direct reweighting has no orders.
+    "auto" with the order 2 becomes "cumulant", since direct reweighting has no orders.
     """
     one_of("method", method, methods)
     expect(order in (1, 2), "order", order, "1 or 2")
@@ -375,7 +409,12 @@ def check_method(method: str, order: int, methods: Sequence[str] = METHODS) -> s
 
 
 def reference_energies(energies: Array, reference: str | int | ArrayLike) -> Array:
-    """(n,) energies of the potential that drove the run."""
+    """Return the energies (n,) of the potential that drove the run.
+
+    Args:
+        energies: (n, K) energies of the members in eV.
+        reference: "mean" of the members, the index of a member, or the energies (n,) themselves.
+    """
     if isinstance(reference, str) and reference == "mean":
         return np.asarray(energies.mean(axis=1))
     if isinstance(reference, str) or np.ndim(reference) == 0:

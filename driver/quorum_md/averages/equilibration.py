@@ -22,7 +22,7 @@ _FEWEST_FOR_OUTLIERS = 100  # frames
 
 
 def transient(series: ArrayLike) -> int:
-    """Number of frames to leave out at the start of one series (n,), at most half of it.
+    """Return how many frames to leave out at the start of a series (n,), at most half of them.
 
     A cut after d frames is sought that makes the variance of the rest, divided by n − d, smallest:
     the squared error that uncorrelated frames would have. In a run in equilibrium this cut lies
@@ -35,7 +35,8 @@ def transient(series: ArrayLike) -> int:
     values = np.asarray(series, dtype=float)
     length = block_length(len(values), 1000)
     coarse = block_means(values, length)
-    n, start = len(coarse), 0
+    n = len(coarse)
+    start = 0
     if n < 10:
         return 0
     while new := _different_start(coarse[start:], (n - 1) // 2 - start):
@@ -44,15 +45,17 @@ def transient(series: ArrayLike) -> int:
 
 
 def _different_start(series: Array, most: int) -> int:
-    """Length, at most `most`, of a start that differs from the rest of a series; 0 if none does."""
+    """Return the length, up to `most`, of a start that differs from the rest; 0 if none does."""
     remaining = len(series) - np.arange(most + 1)  # frames after each cut
     reverse = (series - series.mean())[::-1]
-    sums, squares = np.cumsum(reverse)[remaining - 1], np.cumsum(reverse**2)[remaining - 1]
+    sums = np.cumsum(reverse)[remaining - 1]
+    squares = np.cumsum(reverse**2)[remaining - 1]
     cut = int(np.argmin((squares - sums**2 / remaining) / remaining**2))
     if cut == 0:
         return 0
     rest = series[cut:]
-    error2, variance = float(variance_of_mean(rest)), float(rest.var(ddof=1))
+    error2 = float(variance_of_mean(rest))
+    variance = float(rest.var(ddof=1))
     sums = np.cumsum(np.append(0.0, rest - rest.mean()))
 
     def difference(length: int) -> float:
@@ -71,9 +74,12 @@ def _different_start(series: Array, most: int) -> int:
 
 
 def count_outlying_start(series: Array) -> int:
-    """Return the frames up to the last one in the first tenth that lies far beyond all later ones.
+    """Return how many frames to leave out so that no outlier remains at the start of a series (n,).
 
     A start that rings, or a replica that has not yet cooled, hardly moves the mean of the start.
+
+    An outlier lies in the first tenth, and 1.5 times as far from the mean of the other frames as
+    any of these.
     """
     if len(series) < _FEWEST_FOR_OUTLIERS:
         return 0
@@ -83,7 +89,7 @@ def count_outlying_start(series: Array) -> int:
 
 
 def frames_to_discard(discard: str | float, *series: ArrayLike, n_frames: int) -> int:
-    """Number of frames to leave out at the start of a run.
+    """Return the number of frames to leave out at the start of a run.
 
     Args:
         discard: "auto" for the latest `transient` of all `series`, a number of frames, or a part of
@@ -105,7 +111,7 @@ def frames_to_discard(discard: str | float, *series: ArrayLike, n_frames: int) -
 
 
 def drift(runs: Sequence[Array]) -> Array:
-    """Squared change of an average from the start to the end of its runs, and its squared error.
+    """Estimate the squared change of an average from start to end of its runs, with its error.
 
     A relaxation e^{−3t}, t = 0 … 1 over a run, is fitted by least squares. Faster relaxations are
     left to `transient`. Those that take as long as the run, or longer, are hardly seen.
@@ -133,16 +139,17 @@ def drift(runs: Sequence[Array]) -> Array:
 
 
 def _measure_early_scatter(residuals: Array, shape: Array) -> Array:
-    """Return the variance of some residuals where a relaxation is large, over that of all; or 1.
+    """Return the variance of the residuals where the relaxation is large, over that of all.
 
-    The fit of a drift rests on the start, where a few large values may also raise the scatter.
+    The ratio is at least 1. The fit of a drift rests on the start, where a few large values may
+    also raise the scatter.
     """
     scatter = np.maximum(np.mean(residuals**2, axis=0), 1e-300)
     return np.asarray(np.maximum(np.average(residuals**2, axis=0, weights=shape**2) / scatter, 1))
 
 
 def heaviest(runs: Sequence[Array]) -> Array:
-    """The block that contributes most to the sum of squares over all blocks (B, m) of runs.
+    """Find the block that contributes most to the sum of squares over all blocks (B, m) of runs.
 
     Returns:
         (2, m): its part of the sum, and its place in its run, from 0 to 1, for each component.

@@ -86,11 +86,15 @@ class _Difference(NamedTuple):
 def find_differences(
     systems: Sequence[LoadedSystem], *, charges_stay: bool = False, is_arranged_alike: bool = False
 ) -> list[Reason]:
-    """Return a reason for the first system that breaks the condition; none if all meet it.
+    """Compare the systems of a replica exchange in all that no step or move can change.
 
     Args:
+        systems: the system of each state.
         charges_stay: the engine keeps the charges with their state; see `can_keep_charges`.
         is_arranged_alike: the arrangements were equal at the start, and are not compared again.
+
+    Returns:
+        One reason, on the first difference found; an empty list if there is none.
     """
     swaps = [x for system in systems for x in system.swaps]  # a replica meets those of all states
     pairs = [*((systems[0], x) for x in systems[1:]), *pairwise(systems[1:])]
@@ -106,7 +110,7 @@ def find_differences(
 
 
 def describe_stored_doubt(reason: Reason) -> str:
-    """Return the warning for a run that has begun, and would be refused for a reason if new."""
+    """Return the warning for a resumed run that would be refused for `reason` if it were new."""
     return f"{reason.fact}; this run goes on, but is {reason.level}; for a new one, {reason.advice}"
 
 
@@ -154,7 +158,7 @@ def _compare(
             )
             yield _Difference(f"their charges ({counts})", advice)
     yield from _compare_cells(first, other)
-    yield from _compare_held_atoms(first, other, kinds, swaps)
+    yield from _compare_fixed_atoms(first, other, kinds, swaps)
     if not is_arranged_alike and _differ_in_arrangement(first, other, kinds, swaps):
         advice = "start all replicas from one arrangement, with one seed, or swap these atoms"
         # diffusion may change it, which the start does not show
@@ -162,12 +166,13 @@ def _compare(
 
 
 def _name_with(names: Names, values: Array, unit: str) -> Names:
+    """Append each atom's value to its name, as in "Cu with 63.546 Da"."""
     distinct, places = np.unique(values, return_inverse=True)
     return np.char.add(names, np.array([f" with {x + 0.0:.7g} {unit}" for x in distinct])[places])
 
 
 def _compare_counts(first: Names, other: Names) -> str:
-    """Return words on a name that two lists have unequally often, or ""."""
+    """Describe the first name that occurs unequally often in two lists; return "" if none does."""
     counts = Counter(first.tolist()), Counter(other.tolist())
     for name in counts[0] | counts[1]:
         if counts[0][name] != counts[1][name]:
@@ -179,11 +184,11 @@ def _compare_counts(first: Names, other: Names) -> str:
 
 
 def _compare_cells(first: LoadedSystem, other: LoadedSystem) -> Iterator[_Difference]:
+    """Yield the differences in the barostat, and in the cell properties that it conserves."""
     if first.cell_motion != other.cell_motion:
         yield _Difference(f"their barostat ({first.cell_motion}; {other.cell_motion})")
-    own, constants = (
-        list_cell_constants(x.cell_motion, x.cell_A, x.corner_A) for x in (first, other)
-    )
+    own = list_cell_constants(first.cell_motion, first.cell_A, first.corner_A)
+    constants = list_cell_constants(other.cell_motion, other.cell_A, other.corner_A)
     for name, value in own.items():
         if not math.isclose(value, constants[name], rel_tol=_ROUNDING, abs_tol=_ROUNDING):
             advice = "start all states from one cell, or let the barostat change this"
@@ -193,7 +198,12 @@ def _compare_cells(first: LoadedSystem, other: LoadedSystem) -> Iterator[_Differ
 def list_cell_constants(
     motion: CellMotion, cell_A: Array, corners_A: Sequence[float] = (0.0, 0.0, 0.0)
 ) -> dict[str, float]:
-    """Return the functions of the cell that its barostat conserves, by names for messages."""
+    """Return the properties of a cell that its barostat conserves, keyed by names for messages.
+
+    Args:
+        cell_A: (3, 3) upper triangle, with the cell vectors as columns.
+        corners_A: lower bounds of the cell along x, y and z.
+    """
     lengths_A = {name: float(cell_A[place]) for name, place in (EDGES | TILTS).items()}
     constants = {}
     for edge, corner_A in zip(EDGES, corners_A, strict=True):
@@ -220,9 +230,10 @@ def list_cell_constants(
 # --- The atoms ------------------------------------------------------------------------------------
 
 
-def _compare_held_atoms(
+def _compare_fixed_atoms(
     first: LoadedSystem, other: LoadedSystem, kinds: Sequence[Names], swaps: Sequence[Swaps]
 ) -> Iterator[_Difference]:
+    """Yield the differences in which atoms are fixed, in their positions and in their kinds."""
     if not np.array_equal(first.held, other.held):
         yield _Difference("the choice of fixed atoms")
     # a barostat keeps either the fractions of a fixed atom or its position
@@ -244,9 +255,13 @@ def _compare_held_atoms(
 
 
 def group_swapping(species: Names, swaps: Sequence[Swaps]) -> NDArray[np.intp]:
-    """Return (N,) a number that atoms share if swaps can bring them to each other's places.
+    """Group the atoms that swap moves can bring to each other's places.
 
-    It is -1 for atoms that do not swap.
+    Args:
+        species: (N,) species of each atom.
+
+    Returns:
+        (N,) the number of each atom's group; -1 for atoms that do not swap.
     """
     groups = np.full(len(species), -1)
     for number, swap in reversed([*enumerate(swaps)]):
@@ -257,7 +272,7 @@ def group_swapping(species: Names, swaps: Sequence[Swaps]) -> NDArray[np.intp]:
 
 
 def _label_atoms(system: LoadedSystem, kinds: Names, swaps: Sequence[Swaps]) -> NDArray[Any]:
-    """Return (N,) what stays in the place of each atom: its kind, or those that it swaps with."""
+    """Label each atom (N,) by its kind or, if it swaps, by the composition of its group."""
     groups = group_swapping(system.species, swaps)
     labels = kinds.astype(object)
     for group in np.unique(groups[groups >= 0]):

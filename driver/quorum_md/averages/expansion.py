@@ -75,9 +75,11 @@ class MemberAverages:
 
 
 def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
-    """Sum up an observable (n, m) or (n, K + 1, m) over blocks of frames.
+    """Sum an observable and its products with the members' energies over blocks of frames.
 
-    `direct` adds the sums that direct reweighting needs.
+    Args:
+        values: (n, m) observable with m components, or (n, K + 1, m) as in `estimate`.
+        direct: also make the sums that direct reweighting needs.
     """
     weights = run.weights
     origin = values[0]
@@ -102,11 +104,15 @@ def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
 def estimate(
     values: Array, run: CommitteeRun, *, method: str, order: int, about_mean: bool = False
 ) -> MemberAverages:
-    """Averages under all members of an observable (n, m).
+    """Estimate the average of an observable under every member, with sampling errors.
 
-    If every member has its own observable, these and, last, their mean are given as (n, K + 1, m).
-    With `about_mean`, their differences from the mean count as first order, like h. Energies need
-    that: their two terms of second order cancel in a harmonic crystal, so one alone is a bias.
+    Args:
+        values: (n, m) observable with m components. If every member has its own observable, (n, K +
+            1, m): those of the members and, last, their mean.
+        method, order: as in `evaluate`.
+        about_mean: count the difference of a member's own observable from the mean as first order,
+            like h. Energies need this: their two terms of second order cancel in a harmonic
+            crystal, so keeping only one of them is a bias.
     """
     n_components = values.shape[-1]
     about_mean = about_mean and values.ndim == 3 and method == "cumulant"
@@ -124,12 +130,13 @@ def estimate(
     return MemberAverages(*(np.concatenate(x, axis=-1) for x in zip(*parts, strict=True)))
 
 
-def _about_mean(*orders: Array) -> list[Array]:
+def _sort_by_joint_order(*orders: Array) -> list[Array]:
     """Sort terms by their order in both h and the difference of a member's own observable.
 
     The arguments are the orders in h alone, (…, 2m): for the own observable, then for the mean one.
     """
-    carried, terms = np.zeros(1), []
+    carried = np.zeros(1)
+    terms = []
     for own, mean in (np.split(order, 2, axis=-1) for order in orders):
         terms.append(np.tile(mean + carried, 2))
         carried = own - mean
@@ -146,7 +153,7 @@ def evaluate(
     about_mean: bool = False,
     own_runs: tuple[int, ...] = (),
 ) -> MemberAverages:
-    """Averages under all members, with their errors, from sums over the frames.
+    """Compute the averages under all members, with their errors, from the sums of `condense`.
 
     Args:
         method: "cumulant" or "direct".
@@ -158,8 +165,10 @@ def evaluate(
         own_runs: members whose values will be replaced, and so add nothing to `sampling_centred`.
     """
     whole, n_frames = moments.total, moments.n_frames
-    mean_w, scale = whole.w[0] / n_frames, whole.unbias
-    mean_a, mean_h = whole.ah[0, 0] / whole.w[0], whole.h[0, 1] / whole.w[0]
+    mean_w = whole.w[0] / n_frames
+    scale = whole.unbias
+    mean_a = whole.ah[0, 0] / whole.w[0]
+    mean_h = whole.h[0, 1] / whole.w[0]
     tilt = whole.ae[0] / whole.e[0, :, None] if method == "direct" else 0.0
     total = whole.about(mean_a, mean_h)
     _, _, square_h, cube_h = total.h[0, :, :, None] / total.w[0]
@@ -171,8 +180,10 @@ def evaluate(
     third = -scale * ah3 / 6 + third_order
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
-        """Contributions of blocks to `values`, to the differences between members, to `second`, to
-        `third` and to ⟨a⟩."""
+        """Return what each block contributes to five estimates.
+
+        These are `values`, the differences between members, `second`, `third` and ⟨a⟩.
+        """
         unit = 1 / (mean_w * length)
         s = s.about(mean_a, mean_h)
         w, linear, square, _ = s.h.swapaxes(0, 1)[..., None]
@@ -190,7 +201,7 @@ def evaluate(
             of_third *= -scale * unit / 6
             of_first = -unit * scale * (sum_ah - ah * w)
             if about_mean:
-                of_first, of_second, of_third = _about_mean(of_first, of_second, of_third)
+                of_first, of_second, of_third = _sort_by_joint_order(of_first, of_second, of_third)
             of_values = unit * zeroth + of_first
             if order == 2:
                 of_values = of_values + of_second
@@ -203,7 +214,7 @@ def evaluate(
 
     sampling, centred, of_second, of_third, of_mean = squared_errors(moments, influence)
     if about_mean:
-        first, second, third = _about_mean(first, second, third)
+        first, second, third = _sort_by_joint_order(first, second, third)
     plain = moments.origin + mean_a
     values = plain + first + (second if order == 2 else 0.0)
     if method == "direct":
@@ -232,19 +243,24 @@ def evaluate(
         variance=scale * variance,
         uncorrelated=np.maximum(total.ww[0, 2], 0.0) / total.w[0] ** 2,
         drift=total.ww[0, 1] / total.ww[0, 0],
-        disagreement=_disagreement(moments, mean_a[-1], mean_w),
-        **_stationarity(moments, mean_a[-1], mean_h[:-1]),
+        disagreement=_measure_disagreement(moments, mean_a[-1], mean_w),
+        **_measure_stationarity(moments, mean_a[-1], mean_h[:-1]),
     )
 
 
 def memory(moments: Moments) -> dict[str, float]:
-    """`inefficiency` and `relaxations` of `Evidence` for an observable that is one number.
+    """Measure the autocorrelation of an observable that is one number, from `condense`'s sums.
 
-    They refer to its average under the potential that drove the run.
+    Returns:
+        "inefficiency", the frames per independent frame, and "relaxations", the number of slow
+        relaxation times in the run, as in `Evidence`. Both refer to the average under the potential
+        that drove the run.
     """
-    total, error2 = moments.total, _error_of_reference(moments)
+    total = moments.total
+    error2 = _error_of_reference(moments)
     _, _, independent = total.about(total.ah[0, 0] / total.w[0], 0 * total.h[0, 1]).ww[0]
-    value, error_variance = error2.value.item(), error2.error_variance.item()
+    value = error2.value.item()
+    error_variance = error2.error_variance.item()
     return {
         "inefficiency": value * total.w[0] ** 2 / max(independent.item(), 1e-300),
         "relaxations": value**2 / error_variance if error_variance else np.inf,
@@ -252,9 +268,10 @@ def memory(moments: Moments) -> dict[str, float]:
 
 
 def _error_of_reference(moments: Moments) -> Variance:
-    """Squared errors (m,) of the average under the potential that drove the run."""
+    """Return the squared errors (m,) of the average under the potential that drove the run."""
     total = moments.total
-    mean, mean_w = total.ah[0, 0, -1] / total.w[0], total.w[0] / moments.n_frames
+    mean = total.ah[0, 0, -1] / total.w[0]
+    mean_w = total.w[0] / moments.n_frames
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
         return ((s.a[:, 1] - mean * s.w[:, None]) / (mean_w * length),)
@@ -263,7 +280,7 @@ def _error_of_reference(moments: Moments) -> Variance:
 
 
 def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
-    """Slow relaxations of an observable (n, m) in the runs that carry the weight, as they stand.
+    """Count the slow relaxation times of an observable (n, m) in the runs that carry the weight.
 
     The weights of another state add fast noise to a series, which hides its slow part. So all
     frames of a run get their mean weight here. With the shares p of the runs, their squared errors
@@ -292,8 +309,11 @@ def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
     return float(sum((x.value**2).sum() for x in errors) / uncertainty) if uncertainty else np.inf
 
 
-def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
-    """`trend` and `heaviest` of `MemberAverages`; the replicas of an exchange drift together."""
+def _measure_stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
+    """Return `trend` and `heaviest` of `MemberAverages`.
+
+    The replicas of an exchange are taken to drift together.
+    """
     of_mean, of_members, in_time = list[Array](), list[Array](), list[Array]()
     whole_weight = moments.total.w[0]  # not 1 for a run that is still going on
     for series in moments.series:
@@ -313,8 +333,8 @@ def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, A
     }
 
 
-def _disagreement(moments: Moments, mean: Array, mean_w: float) -> Array:
-    """`MemberAverages.disagreement` (m,): χ² per degree of freedom between the runs of a pool."""
+def _measure_disagreement(moments: Moments, mean: Array, mean_w: float) -> Array:
+    """Return χ² per degree of freedom (m,) between the averages of pooled runs of one state."""
     if len(moments.series) < 2 or moments.by_state is not None:
         return np.zeros(len(mean))
 

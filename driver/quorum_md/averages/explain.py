@@ -44,8 +44,10 @@ def explain(
         weights: weights of the frames, if they are not equal.
         again: leave out what the explanation of another average of the run has said.
     """
-    sampling, model = _rms(result.statistical_error), _rms(result.model_error)
-    noise, bound = _rms(result.model_error_noise), _rms(result.model_error_bound)
+    sampling = _rms(result.statistical_error)
+    model = _rms(result.model_error)
+    noise = _rms(result.model_error_noise)
+    bound = _rms(result.model_error_bound)
     n, K = result.n_frames, result.n_members
 
     def size(value: float) -> str:
@@ -68,7 +70,7 @@ def explain(
         texts[0] += f" The frames hold {_number(result.independent_frames)} independent ones."
         if K > 1:
             texts[0] += f" {relative}"
-        return _filled(texts)
+        return _wrap_paragraphs(texts)
     texts += [
         f"Sampling error, {size(sampling)}: one standard deviation; falls with the root of the "
         f"length. The {n} frames hold {_number(result.independent_frames)} independent ones for "
@@ -91,7 +93,7 @@ def explain(
             "length. A better model reduces only the model error: add training data where the "
             "members disagree, and calibrate.",
         ]
-    return _filled(texts)
+    return _wrap_paragraphs(texts)
 
 
 def _describe_method(result: Reweighted, reference: str) -> tuple[str, str]:
@@ -126,7 +128,7 @@ def _describe_method(result: Reweighted, reference: str) -> tuple[str, str]:
     )
 
 
-def _filled(texts: Iterable[str]) -> str:
+def _wrap_paragraphs(texts: Iterable[str]) -> str:
     """Join paragraphs, wrapped into lines."""
     return "\n\n".join(
         textwrap.fill(text, _WIDTH, break_long_words=False, break_on_hyphens=False)
@@ -135,7 +137,10 @@ def _filled(texts: Iterable[str]) -> str:
 
 
 def second_order(results: Iterable[Reweighted]) -> str:
-    """Short note on the largest ratio of second to first order; "" without a cumulant expansion."""
+    """Return a short note on the largest ratio of second to first order among some averages.
+
+    It is "" if none of them is from a cumulant expansion.
+    """
     expanded = [result for result in results if result.method == "cumulant"]
     ratios = [(_second_to_first(result), result.verdict) for result in expanded]
     # a ratio beyond the limit is noise, or shared by the members, if the verdict is "ok"
@@ -148,9 +153,9 @@ def second_order(results: Iterable[Reweighted]) -> str:
 
 
 def _second_to_first(result: Reweighted) -> float:
-    """Second over first order of all components.
+    """Return the ratio of second to first order, over all components of an observable.
 
-    Each counts by how much it changes from member to member: ratios of tiny changes mean nothing.
+    A component counts by its spread over the members, since ratios of tiny changes mean nothing.
     """
     changes = np.asarray(result.model_error_uncorrected, dtype=float)
     second = _rms(np.asarray(result.second_to_first_order) * changes)

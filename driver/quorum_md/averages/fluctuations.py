@@ -33,7 +33,7 @@ from .expansion import (
 from .reweighting import Reweighted, by_method, summarise
 from .tails import allow_for_missed_tails
 
-_STEP = 2.0**-13  # of derivatives, in standard deviations of the variables
+_STEP = 2.0**-13  # finite-difference step, in standard deviations of the variables
 _CLOSER = 2.0**-10  # factor on the members' deviations, which leaves only their first order
 _CHUNK = 1 << 23  # numbers in an array over frames, members and components: 64 MB
 
@@ -56,7 +56,8 @@ class _Linearised:
         self._variables = np.broadcast_to(
             variables, (run.n_frames, run.n_members + 1, variables.shape[2])
         )
-        h, own = run.reduced(slice(None)), run.weights.values[:, None]
+        h = run.reduced(slice(None))
+        own = run.weights.values[:, None]
         with np.errstate(divide="ignore"):
             logarithms = np.log(own) - (h if method == "direct" else 0 * h)
         weights = np.exp(logarithms - logarithms.max(axis=0))
@@ -77,7 +78,8 @@ class _Linearised:
         flat = (weights**2).sum(axis=0) > 1 / (variables.shape[2] + 1)
         self._covariances[flat] += np.atleast_2d(np.cov(variables[:, -1].T)) * _STEP**0.5
         values = np.asarray(response.formula(self._means, self._covariances))
-        self.shape, self.values = values.shape[1:], values.reshape(len(values), -1)
+        self.shape = values.shape[1:]
+        self.values = values.reshape(len(values), -1)
         self._by_mean, self._by_covariance = _slopes(response, self._means, self._covariances)
         # (K + 1, m) second and third order of the formula, from the shift of the means
         self.curvature = -np.einsum("rmij,ri,rj->rm", self._by_covariance, shifts, shifts)
@@ -86,7 +88,7 @@ class _Linearised:
             self.curvature = self.third = np.zeros_like(self.curvature)
 
     def in_frames(self, components: slice = slice(None)) -> Array:
-        """(n, K + 1, m) values whose averages are the response."""
+        """Return values (n, K + 1, m) in each frame whose averages are the response."""
         columns = []
         for k, covariance in enumerate(self._covariances):
             deviations = self._variables[:, k] - self._means[k]
@@ -98,7 +100,7 @@ class _Linearised:
 def _in_frames(
     deviations: Array, covariance: Array, values: Array, by_mean: Array, by_covariance: Array
 ) -> Array:
-    """(n, m) a linearised response, from the deviations (n, d) of its variables."""
+    """Return a linearised response (n, m), from the deviations (n, d) of its variables."""
     products = deviations[:, :, None] * deviations[:, None] - covariance
     slopes = by_covariance.reshape(len(by_covariance), -1)
     quadratic = products.reshape(len(products), -1) @ slopes.T
@@ -106,17 +108,22 @@ def _in_frames(
 
 
 def values_of_one(response: Response, weights: Array) -> Array:
-    """(n, m) `values_in_frames` of a single potential, whose frames have weights with the sum 1."""
+    """Return values (n, m) in each frame whose weighted average is the response of one potential.
+
+    Args:
+        weights: (n,) weights of the frames; their sum is 1.
+    """
     variables = response.variables[:, 0]
     means = variables[0] + weights @ (variables - variables[0])
     deviations = variables - means
-    moments = means[None], ((weights * deviations.T) @ deviations)[None]
-    own = np.reshape(response.formula(*moments), (1, -1)), *_slopes(response, *moments)
-    return _in_frames(deviations, moments[1][0], *(x[0] for x in own))
+    covariance = (weights * deviations.T) @ deviations
+    values = np.reshape(response.formula(means[None], covariance[None]), (1, -1))
+    by_mean, by_covariance = _slopes(response, means[None], covariance[None])
+    return _in_frames(deviations, covariance, values[0], by_mean[0], by_covariance[0])
 
 
 def _slopes(response: Response, means: Array, covariances: Array) -> tuple[Array, Array]:
-    """Derivatives of the formula by the means (R, m, d), and by the covariances (R, m, d, d)."""
+    """Differentiate the formula by the means (R, m, d) and by the covariances (R, m, d, d)."""
     n_rows, size = means.shape
     widths = np.sqrt(np.einsum("rii->ri", covariances))
     widths = np.where(widths > 0, widths, 1.0)
@@ -138,22 +145,35 @@ def _slopes(response: Response, means: Array, covariances: Array) -> tuple[Array
 
 
 def values_in_frames(response: Response, run: CommitteeRun, method: str) -> Array:
-    """(n, K + 1, m) values in each frame whose averages are a response."""
+    """Linearise a response, so that it becomes the average of a value in each frame.
+
+    Args:
+        method: "direct" linearises about each member's reweighted moments, any other method about
+            the moments of the run.
+
+    Returns:
+        (n, K + 1, m) the m components under the K members and, last, under their mean.
+    """
     return _Linearised(response, run, method).in_frames()
 
 
 def average_response(
     response: Response, run: CommitteeRun, *, method: str = "auto", order: int = 1
 ) -> Reweighted:
-    """A response with both errors and a verdict; `method` and `order` are as in `reweight`."""
+    """Compute a response with both errors and a verdict; `method`, `order` as in `reweight`."""
     return response_and_noise(response, run, method, order)[0]
 
 
 def response_and_noise(
     response: Response, run: CommitteeRun, method: str, order: int
 ) -> tuple[Reweighted, Array]:
-    """`average_response`, and sampling errors (K, m) of each member's difference to the others."""
-    method, overlaps = check_method(method, order), overlap(run)
+    """Compute a response as `average_response` does, and the noise between its members.
+
+    Returns:
+        The result, and the sampling errors (K, m) of each member minus the mean over the members.
+    """
+    method = check_method(method, order)
+    overlaps = overlap(run)
     noises: dict[str, Array] = {}  # by method
     # products have half the memory of their variables, but no more independent frames
     variables = response.variables.mean(axis=1).T
@@ -182,9 +202,11 @@ def response_and_noise(
 def _averages(
     response: Response, run: CommitteeRun, overlaps: Overlap, method: str, order: int
 ) -> tuple[MemberAverages, Array, tuple[int, ...]]:
-    """A response under all members, its least squared errors, and its shape."""
+    """Return a response under all members, lower limits of its squared errors, and its shape."""
     size = max(1, _CHUNK // (run.n_frames * (run.n_members + 1)))
-    linearised, parts, least = _Linearised(response, run, method), [], []
+    linearised = _Linearised(response, run, method)
+    parts = []
+    least = []
     for start in range(0, linearised.curvature.shape[1], size):
         components = slice(start, start + size)
         values = linearised.in_frames(components)
@@ -194,7 +216,7 @@ def _averages(
         }
         sums = condense(values, run, direct=method == "direct")
         parts.append(evaluate(sums, method=method, order=order, **own, own_runs=run.own_runs))
-        least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
+        least += [_least_squared_error(series, run, overlaps) for series in values[:, -1].T]
     names = [array.name for array in fields(MemberAverages)]
     joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
     return MemberAverages(*joined), np.array(least), linearised.shape
@@ -214,7 +236,8 @@ def _to_first_order(
     near = ensemble(closer(run.energies_eV), run.kT_eV, "mean", run.weights)
     response = response._replace(variables=closer(response.variables))
     small = _averages(response, near, overlaps, "cumulant", 1)[0]
-    first, higher = small.first / _CLOSER, averages.higher.copy()
+    first = small.first / _CLOSER
+    higher = averages.higher.copy()
     higher[0, 0] += averages.first - first
     return replace(
         averages,
@@ -225,8 +248,8 @@ def _to_first_order(
     )
 
 
-def _least_error2(y: Array, run: CommitteeRun, overlap: Overlap) -> float:
-    """Squared error of a mean of products (n,) that the weights imply for independent frames.
+def _least_squared_error(y: Array, run: CommitteeRun, overlap: Overlap) -> float:
+    """Return the squared error that weights imply for a mean of independent products y (n,).
 
     If energies are linear in ln w, their squares are quadratic in it: both terms are fitted.
     """
@@ -234,10 +257,12 @@ def _least_error2(y: Array, run: CommitteeRun, overlap: Overlap) -> float:
     if not np.ptp(w):
         return 0.0
     x = np.log(np.where(w > 0, w / w.max(), 1.0))[:, None] ** np.arange(3)
-    fit, target = x.T @ (w[:, None] * x), x.T @ (w * y)
+    fit = x.T @ (w[:, None] * x)
+    target = x.T @ (w * y)
     coefficients = np.linalg.lstsq(fit, target, rcond=1e-12)[0]
     # a x + b (x² − ⟨x²⟩) of x = ln w less its mean; weights sum to one
-    a, b = coefficients[1] + 2 * fit[0, 1] * coefficients[2], coefficients[2]
+    a = coefficients[1] + 2 * fit[0, 1] * coefficients[2]
+    b = coefficients[2]
     with_w, with_w2 = overlap.moments
     by_w, by_w2 = (
         a**2 * m[1]
@@ -263,7 +288,7 @@ def heat_capacity(
     weights: ArrayLike | FrameWeights | None = None,
     order: int = 1,
 ) -> Reweighted:
-    """Configurational heat capacity in units of k_B: var(V)/(kT)², or var(V + pΩ)/(kT)².
+    """Compute the configurational heat capacity in k_B: var(V)/(kT)², or var(V + pΩ)/(kT)².
 
     For each member it is made of the member's own energy. Classical nuclei add ½ per momentum (3N/2
     for N atoms without constraints), which has no model error. Divide by N for a value per atom.
@@ -284,13 +309,21 @@ def heat_capacity(
 def heat_response(
     energies_eV: Array, volumes_A3: Array | None, pressure_bar: float, kT_eV: float
 ) -> Response:
-    """The heat capacity in k_B; `volumes_A3` is None at constant volume."""
+    """Return the `Response` for the configurational heat capacity in k_B.
+
+    Args:
+        energies_eV: (n, K) energies of the members.
+        volumes_A3: (n,) volumes at constant pressure; None at constant volume.
+    """
     enthalpies = _enthalpies_eV(energies_eV, volumes_A3, pressure_bar) / kT_eV
     return Response(enthalpies[..., None], lambda _, covariances: covariances[:, 0, 0], True)
 
 
 def compressibility(volumes_A3: Array, kT_eV: float) -> Response:
-    """The isothermal compressibility in 1/GPa. It holds for path integrals too."""
+    """Return the `Response` for the isothermal compressibility in 1/GPa, from volumes (n,).
+
+    It is valid for path integrals too.
+    """
     return Response(
         volumes_A3[:, None, None],
         lambda means, covariances: covariances[:, 0, 0] / means[:, 0] / (kT_eV * EV_A3_GPA),
@@ -298,9 +331,14 @@ def compressibility(volumes_A3: Array, kT_eV: float) -> Response:
 
 
 def pressure_slope(volumes_A3: Array, pressures_GPa: Array, power: int) -> Response:
-    """A power of the bulk modulus in GPa, −V cov(P, V)/var V, from pressures (n, K or 1).
+    """Return the `Response` for a power of the bulk modulus in GPa, −V cov(P, V)/var V.
 
-    As cov(P, V) = −kT, this is kT ⟨V⟩/var V, but most of the noise cancels.
+    As cov(P, V) = −kT, the modulus equals kT ⟨V⟩/var V, but in this form most of the noise cancels.
+
+    Args:
+        volumes_A3: (n,) volumes of a run at constant pressure.
+        pressures_GPa: (n, K or 1) instantaneous pressures.
+        power: 1 gives the bulk modulus, −1 the compressibility.
     """
 
     def formula(means: Array, covariances: Array) -> Array:
@@ -312,7 +350,12 @@ def pressure_slope(volumes_A3: Array, pressures_GPa: Array, power: int) -> Respo
 def thermal_expansion(
     energies_eV: Array, volumes_A3: Array, pressure_bar: float, temperature_K: float
 ) -> Response:
-    """d ln⟨V⟩/dT in 1/K, for each member with its own enthalpy."""
+    """Return the `Response` for d ln⟨V⟩/dT in 1/K; each member uses its own enthalpy.
+
+    Args:
+        energies_eV: (n, K) energies of the members.
+        volumes_A3: (n,) volumes of a run at constant pressure.
+    """
     enthalpies_eV = _enthalpies_eV(energies_eV, volumes_A3, pressure_bar)
     variables = np.stack(np.broadcast_arrays(volumes_A3[:, None], enthalpies_eV), axis=-1)
     divisor = thermal_energy_eV(temperature_K) * temperature_K
@@ -322,7 +365,7 @@ def thermal_expansion(
 
 
 def _enthalpies_eV(energies_eV: Array, volumes_A3: Array | None, pressure_bar: float) -> Array:
-    """(n, K) enthalpies of the members, less a constant."""
+    """Return the enthalpies (n, K) of the members, minus a constant."""
     work_eV = 0.0 if volumes_A3 is None else pressure_bar / EV_A3_BAR * volumes_A3[:, None]
     return np.asarray(energies_eV - energies_eV[0, 0] + work_eV)
 
@@ -355,53 +398,66 @@ SYMMETRIES: dict[str, tuple[str, tuple[tuple[int, int], ...]]] = {
 
 
 def names_of(symmetry: str) -> tuple[str, ...]:
-    """Names of the independent constants, such as "C11"."""
+    """Return the names of the independent elastic constants, such as "C11", for a symmetry."""
     return tuple(f"C{pair}" for pair in SYMMETRIES[symmetry][0].split())
 
 
 def metrics_of(boxes: Array) -> Array:
-    """(n, 6) scalar products of the vectors of boxes (n, 3, 3)."""
+    """Return the metric tensors (n, 6), in Mandel's notation, of boxes (n, 3, 3) of row vectors."""
     return _vector(boxes @ boxes.swapaxes(1, 2))
 
 
 def elastic_constants(boxes: Array, kT_eV: float, symmetry: str) -> Response:
-    """The constants of `names_of` in GPa, from boxes (n, 3, 3) in Å.
+    """Return the `Response` for the elastic constants in GPa, from the fluctuations of the box.
 
     x is along the first vector of the mean box, and the second lies in the xy plane.
+
+    Args:
+        boxes: (n, 3, 3) cell vectors as rows, in Å.
+        symmetry: a key of `SYMMETRIES`. The constants are in the order of `names_of`.
     """
 
     def formula(means: Array, covariances: Array) -> Array:
         strains, volumes_A3 = _strains(means, covariances)
-        stiffness = np.linalg.inv(_symmetric(strains, symmetry))
+        stiffness = np.linalg.inv(_symmetrise(strains, symmetry))
         return _constants(EV_A3_GPA * kT_eV / volumes_A3[:, None, None] * stiffness, symmetry)
 
     return Response(metrics_of(boxes)[:, None], formula)
 
 
 def stress_on_strain(boxes: Array, pressures_GPa: Array, symmetry: str) -> Response:
-    """As `elastic_constants`, for the one potential that has these pressure tensors (n, 3, 3)."""
+    """Return the `Response` for the elastic constants in GPa, by regression of stress on strain.
+
+    Args:
+        boxes, symmetry: as in `elastic_constants`.
+        pressures_GPa: (n, 3, 3) pressure tensors. The constants are those of the one potential that
+            has these pressures.
+    """
 
     def formula(means: Array, covariances: Array) -> Array:
         strains, _ = _strains(means[:, :6], covariances[:, :6, :6])
         stresses = -covariances[:, 6:, :6] @ _to_strain(means[:, :6]).swapaxes(1, 2)
-        slopes = _symmetric(stresses, symmetry) @ np.linalg.inv(_symmetric(strains, symmetry))
+        slopes = _symmetrise(stresses, symmetry) @ np.linalg.inv(_symmetrise(strains, symmetry))
         return _constants((slopes + slopes.swapaxes(1, 2)) / 2, symmetry)
 
     return Response(np.hstack([metrics_of(boxes), _vector(pressures_GPa)])[:, None], formula)
 
 
 def _constants(matrices: Array, symmetry: str) -> Array:
-    """(R, m) the independent constants, in Voigt's notation, of matrices (R, 6, 6)."""
+    """Return the independent constants (R, m), in Voigt's notation, of matrices (R, 6, 6)."""
     rows, columns = np.array([[int(k) - 1 for k in name[1:]] for name in names_of(symmetry)]).T
     return np.asarray((matrices / np.outer(_MANDEL, _MANDEL))[:, rows, columns])
 
 
 def asymmetry(boxes: Array, symmetry: str) -> Response:
-    """Relative deviations (21,) of the compliances from those that have a symmetry."""
+    """Return the `Response` for the relative deviations (21,) of the compliances from a symmetry.
+
+    The arguments are as in `elastic_constants`.
+    """
 
     def formula(means: Array, covariances: Array) -> Array:
         strains, _ = _strains(means, covariances)
-        inverse = np.linalg.inv(np.linalg.cholesky(_symmetric(strains, symmetry)))
+        inverse = np.linalg.inv(np.linalg.cholesky(_symmetrise(strains, symmetry)))
         deviations = inverse @ strains @ inverse.swapaxes(1, 2) - np.eye(6)
         return np.asarray(deviations[(..., *np.triu_indices(6))])
 
@@ -409,13 +465,14 @@ def asymmetry(boxes: Array, symmetry: str) -> Response:
 
 
 def _strains(means: Array, covariances: Array) -> tuple[Array, Array]:
-    """Covariances (R, 6, 6) of the strain, and volumes (R,), from the moments of `metrics_of`."""
-    to_strain, volumes_A3 = _to_strain(means), np.sqrt(np.linalg.det(_tensor(means)))
+    """Return covariances (R, 6, 6) of the strain and volumes (R,), from moments of `metrics_of`."""
+    to_strain = _to_strain(means)
+    volumes_A3 = np.sqrt(np.linalg.det(_tensor(means)))
     return to_strain @ covariances @ to_strain.swapaxes(1, 2), volumes_A3
 
 
 def _to_strain(means: Array) -> Array:
-    """(R, 6, 6) the map from a change of `metrics_of` to the strain, at their means (R, 6)."""
+    """Return the map (R, 6, 6) from a change of `metrics_of` to the strain, at the means (R, 6)."""
     return _acting(np.linalg.inv(np.linalg.cholesky(_tensor(means)))) / 2
 
 
@@ -430,19 +487,19 @@ def _tensor(vectors: Array) -> Array:
 
 
 def _acting(matrices: Array) -> Array:
-    """(…, 6, 6) the map T -> M T Mᵀ of symmetric tensors, for matrices M (…, 3, 3)."""
+    """Return the map (…, 6, 6) T -> M T Mᵀ of symmetric tensors, for matrices M (…, 3, 3)."""
     matrices = matrices[..., None, :, :]
     return _vector(matrices @ _tensor(np.eye(6)) @ matrices.swapaxes(-1, -2)).swapaxes(-1, -2)
 
 
-def _symmetric(matrices: Array, symmetry: str) -> Array:
-    """The mean of matrices (R, 6, 6) over the rotations of a symmetry."""
+def _symmetrise(matrices: Array, symmetry: str) -> Array:
+    """Average matrices (R, 6, 6) over the rotations of a symmetry."""
     return np.asarray(matrices.reshape(-1, 36) @ _projection(symmetry)).reshape(matrices.shape)
 
 
 @cache
 def _projection(symmetry: str) -> Array:
-    """(36, 36) projection onto the matrices that the rotations of a symmetry leave alone."""
+    """Return the projection (36, 36) onto the matrices that a symmetry leaves unchanged."""
     from scipy.linalg import null_space
     from scipy.spatial.transform import Rotation
 

@@ -72,18 +72,22 @@ class FreeEnergies(Result):
         return float(np.sqrt(np.mean(self.statistical_errors_eV**2))) if self.mean_eV else 0.0
 
     def per(self, n: int) -> FreeEnergies:
-        """Free energies divided by a number of atoms n."""
+        """Return the free energies divided by a number of atoms n."""
         if n < 1:
             raise QuorumError(f"n: got {n}, expected a positive number of atoms")
         return combined([(self, 1 / n)])
 
     def minus(self, other: FreeEnergies) -> FreeEnergies:
-        """Difference to the free energies of another run, member by member."""
+        """Subtract the free energies of another, independent run, member by member."""
         return combined([(self, 1.0), (other, -1.0)])
 
 
 def join_distances(parts: Sequence[FreeEnergies]) -> dict[str, Any]:
-    """Return `distances` and `has_limit` of a result that rests on several runs."""
+    """Return the fields `distances` and `has_limit` for a result that combines several runs.
+
+    Each member gets its largest distance ε among the runs. The distances are None unless every run
+    has them.
+    """
     known = [part.distances for part in parts if part.distances is not None]
     if not known or len(known) < len(parts):
         return {"distances": None, "has_limit": False}
@@ -99,13 +103,18 @@ def judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
 
 
 def join_reasons(parts: Sequence[FreeEnergies]) -> list[Reason]:
-    """Return the reasons of several runs, with a single one on their far members."""
+    """Collect the reasons of several runs, merging those on members that are too far away."""
     others = (x for part in parts for x in part.reason_details if x.kind != Kind.FAR_MEMBERS)
     return [*judge_far_members(parts), *others]
 
 
 def with_spread(members_eV: Array, centred_errors_eV: Array, **others: Any) -> FreeEnergies:
-    """Make `FreeEnergies`, with the model error from the members."""
+    """Make `FreeEnergies` whose model error is the spread of the members without sampling noise.
+
+    Args:
+        members_eV, centred_errors_eV: (K,) as in `FreeEnergies`.
+        others: the remaining fields, except for the model errors and their noise.
+    """
     model, uncorrected, noise = map(float, spread(members_eV, centred_errors_eV**2))
     return FreeEnergies(
         members_eV=members_eV,
@@ -118,7 +127,14 @@ def with_spread(members_eV: Array, centred_errors_eV: Array, **others: Any) -> F
 
 
 def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
-    """Sum of free energies times factors, member by member, from independent runs."""
+    """Form a linear combination of free energies from independent runs, member by member.
+
+    Args:
+        parts: pairs of free energies and their factor.
+
+    Raises:
+        QuorumError: the numbers of members differ, or the first and last committee do.
+    """
     sizes = [len(part.members_eV) for part, _ in parts]
     if len(set(sizes)) > 1:
         raise QuorumError(f"free energies: got {' and '.join(map(str, sizes))} members")
@@ -144,9 +160,12 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
 
 
 def shifts_with_errors(members_eV: Array, errors_eV: Array) -> FreeEnergies:
-    """Make `FreeEnergies` from shifts (K,) and errors that were not found by reweighting.
+    """Make `FreeEnergies` from values that were not found by reweighting; the verdict is "ok".
 
-    The mean of the members drove the run.
+    Args:
+        members_eV: (K,) free energy of each member, relative to the mean of the members, which is
+            taken to have driven the run.
+        errors_eV: (K,) their sampling errors.
     """
     unknown = np.full(len(members_eV), np.nan)
     return with_spread(
@@ -171,7 +190,7 @@ def free_energies(
     order: int = 2,
     n_atoms: int | None = None,
 ) -> FreeEnergies:
-    """Free energies of all members from one run, against the potential that drove it.
+    """Compute the free energies of all members from one run, relative to its driving potential.
 
     F_i − F_ref = −kT ln⟨e^{−ΔV_i/kT}⟩ ≈ ⟨ΔV_i⟩ − var ΔV_i/2kT, with ΔV_i = V_i − V_ref.
 
@@ -196,17 +215,20 @@ def free_energies(
     if run.n_members < 2:
         raise QuorumError("member_energies_eV: got 1 member; one potential has no model error")
     order = 2 if run.is_linear else order  # the same values; their second cumulant is no doubt
-    no_observable, overlaps = np.zeros((run.n_frames, 1)), overlap(run)
+    no_observable = np.zeros((run.n_frames, 1))
+    overlaps = overlap(run)
     moments = condense(no_observable, run, direct=method == "direct")
     total, n_frames = moments.total, moments.n_frames
-    variance, mean_e = total.h[0, 2] / total.w[0], total.e[0] / total.w[0]
+    variance = total.h[0, 2] / total.w[0]
+    mean_e = total.e[0] / total.w[0]
     # the first cumulants: weighted means of h, which `CommitteeRun.reduced` has subtracted
     values = run.offset_eV / run.kT_eV
     if method == "direct":
         values = values - np.log(mean_e)
     elif order == 2:
         values = values - 0.5 * total.unbias * variance
-    if is_linear := (method, order) == ("cumulant", 2) and are_linear(run.energies_eV):
+    is_linear = (method, order) == ("cumulant", 2) and are_linear(run.energies_eV)
+    if is_linear:
         h = run.reduced(slice(None))
         values = values + 0.5 * total.unbias * run.weights.values @ (h - h[:, -1:]) ** 2
 
@@ -238,7 +260,7 @@ def free_energies(
         effective_samples=np.minimum(overlaps.samples, overlaps.expected[:-1]),
         sigma_h=overlaps.sigma_h,
         first=float(np.std(values[:-1], ddof=1)),
-        higher=(_omitted(run, order, variance[:-1], n_frames / inefficiency),),
+        higher=(_largest_omitted_order(run, order, variance[:-1], n_frames / inefficiency),),
         sampling=float(np.sqrt((own**2).mean())) / kT,
         advice_on_weights=overlaps.advice_on_weights,
     )
@@ -262,14 +284,19 @@ def free_energies(
     return doubted(result, *judge_far_members([result]))
 
 
-def _omitted(run: CommitteeRun, order: int, v: Array, independent: float) -> Order:
-    """The larger of the first two terms that an expansion to `order` omits, rms over the members.
+def _largest_omitted_order(run: CommitteeRun, order: int, v: Array, independent: float) -> Order:
+    """Return the larger of the first two terms that an expansion omits, rms over the members.
 
     The terms from the second order on are −v/2 with v = ⟨h²⟩, ⟨h³⟩/6 and −(⟨h⁴⟩ − 3v²)/24. Two are
     compared, as odd ones vanish for a symmetric h.
+
+    Args:
+        v: (K,) variance of h of each member.
+        independent: number of independent frames.
     """
     h = run.reduced(slice(None))[:, :-1]
-    third, fourth = run.weights.values @ h**3, run.weights.values @ h**4
+    third = run.weights.values @ h**3
+    fourth = run.weights.values @ h**4
     terms = [  # each with the noise that it has for a Gaussian h
         ("2", v / 2, 0 * v),
         ("3", third / 6, np.sqrt(6 * v**3) / 6),

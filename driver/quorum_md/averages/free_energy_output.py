@@ -14,8 +14,9 @@ from .result_rows import rounded
 
 
 def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:
-    """All numbers of a result by name: those of every result, and its own with their unit."""
-    common, unit = result.numbers(), "K" if isinstance(result, MeltingPoint) else "eV"
+    """Return a result for JSON: the keys of `Result.numbers`, and its own fields with units."""
+    common = result.numbers()
+    unit = "K" if isinstance(result, MeltingPoint) else "eV"
     names = (
         x.name for x in fields(result) if x.name not in ("origin", "has_limit", "reason_details")
     )
@@ -29,12 +30,18 @@ def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:
 def members_for_json(
     result: FreeEnergies | MeltingPoint, calibrated: bool | None
 ) -> dict[str, Any]:
-    """Return the keys of `for_json`, and those of the interval that a few members give."""
+    """Return the entries of `for_json`, and those on the 68 % interval of a small committee.
+
+    `calibrated` is the result of `members.read_calibration`.
+    """
     return for_json(result) | interval_for_json(result.model_error, len(result.members), calibrated)
 
 
 def describe_members(result: FreeEnergies | MeltingPoint, calibrated: bool | None) -> list[str]:
-    """Return lines on the distances of the members, and on the interval that a few of them give."""
+    """Return lines on the members' distances ε, and on the 68 % interval of a small committee.
+
+    `calibrated` is the result of `members.read_calibration`.
+    """
     lines = []
     if result.distances is not None:
         lines.append(describe_distances(result.distances, has_limit=result.has_limit))

@@ -41,13 +41,18 @@ Influence = Callable[[Sums, int], tuple[Array, ...]]
 
 
 def squared_errors(moments: Moments, influence: Influence) -> list[Variance]:
-    """Squared sampling errors of estimates, from their `influence`, which is linear in the sums."""
+    """Return the squared sampling errors of each estimate that `influence` describes.
+
+    Args:
+        influence: gives what each block of frames contributes to the estimates, from the block sums
+            and the frames per block. It must be linear in the sums.
+    """
     n_frames = moments.n_frames
-    influence = _through_weights(moments, influence)
+    influence = _add_mbar_noise(moments, influence)
     runs = [series for series in moments.series if series.sampled is None]
     one_state = moments.weights is not None and moments.weights.one_state
     alike = len(runs) > 1 and one_state and len({run.length for run in runs}) == 1
-    squared = _of_alike_runs(runs, influence, n_frames) if alike else []
+    squared = _squared_errors_of_one_state(runs, influence, n_frames) if alike else []
     for series in moments.series:
         if alike and series.sampled is None:
             continue
@@ -61,14 +66,15 @@ def squared_errors(moments: Moments, influence: Influence) -> list[Variance]:
     return squared
 
 
-def _of_alike_runs(
+def _squared_errors_of_one_state(
     runs: Sequence[SeriesSums], influence: Influence, n_frames: int
 ) -> list[Variance]:
-    """Contribution of runs of one state to the squared errors.
+    """Return the contribution of runs of one state to the squared errors.
 
     They are treated as series with one spectrum; zeros fill up the shorter ones.
     """
-    length, n_blocks = runs[0].length, [len(run.blocks) for run in runs]
+    length = runs[0].length
+    n_blocks = [len(run.blocks) for run in runs]
     share = (max(n_blocks) * length / n_frames) ** 2
     # frames of an unfinished block count like the others
     share *= sum(run.n_frames for run in runs) / (length * sum(n_blocks))
@@ -82,7 +88,7 @@ def _of_alike_runs(
 
 
 def variance(series: SeriesSums, blocks: Array, states: Array | None = None) -> Variance:
-    """Variance of the mean over a series, from means (B, …) over its blocks.
+    """Estimate the variance of the mean over a series, from means (B, …) over its blocks.
 
     Args:
         states: (S, …) sums over the frames of each state, if the series is an exchange. The mean of
@@ -98,7 +104,10 @@ def variance(series: SeriesSums, blocks: Array, states: Array | None = None) -> 
 
 
 def by_replica(series: SeriesSums, blocks: Array, states: Array | None) -> Array:
-    """Means over blocks as (B/R, R, …) for R replicas; the arguments are those of `variance`."""
+    """Arrange block means (B, …) as (B/R, R, …) for R replicas.
+
+    The arguments are those of `variance`. With `states`, the means of the states are subtracted.
+    """
     R = series.n_replicas
     if states is not None:
         means = states / series.counts.reshape(-1, *[1] * (states.ndim - 1))
@@ -106,7 +115,7 @@ def by_replica(series: SeriesSums, blocks: Array, states: Array | None) -> Array
     return blocks.reshape(R, len(blocks) // R, *blocks.shape[1:]).swapaxes(0, 1)
 
 
-def _through_weights(moments: Moments, influence: Influence) -> Influence:
+def _add_mbar_noise(moments: Moments, influence: Influence) -> Influence:
     """Add the noise of MBAR weights to an influence: every frame changes the weights of all others.
 
     The reduced free energies f of the pooled states k solve Σ_n W_nk = 1. Noise in these sums moves
@@ -115,7 +124,8 @@ def _through_weights(moments: Moments, influence: Influence) -> Influence:
     """
     if moments.weights is None or moments.by_state is None:
         return influence
-    n_frames, noise = moments.n_frames, moments.weights.response().T * moments.weights.counts
+    n_frames = moments.n_frames
+    noise = moments.weights.response().T * moments.weights.counts
     by_state = influence(moments.by_state, n_frames)
     slopes = [np.tensordot(noise, estimate, axes=1) for estimate in by_state]
 
@@ -130,7 +140,7 @@ def _through_weights(moments: Moments, influence: Influence) -> Influence:
 def frame_influence(
     a: Array, run: CommitteeRun, *, method: str, order: int = 1, starts: Sequence[int] = (0,)
 ) -> tuple[Array, Array]:
-    """Contribution of every frame to the differences between the members' averages.
+    """Compute what every frame contributes to the differences between the members' averages.
 
     The average of member i, less ⟨a⟩, is a sum over the frames t: in the cumulant expansion of
     w_t [a_t − ⟨a⟩ − δa_t δh_ti (+ ½ δa_t (δh²_ti − ⟨δh²_i⟩))], and in direct reweighting of

@@ -36,7 +36,7 @@ def reduced_energies(
     pressures_GPa: Sequence[float | None] | None = None,
     volumes_A3: npt.ArrayLike | None = None,
 ) -> Array:
-    """Reduced energies u (R, S) of every replica in every state, without unit.
+    """Return the dimensionless energies u = (E + P V)/kT (R, S) of every replica in every state.
 
     Args:
         energies_eV: (R,) energies of the replicas if all states have the same potential, or (R, S)
@@ -58,16 +58,16 @@ def reduced_energies(
 
 
 class Counts:
-    """Counters that go on after a restart. `_counted` has the names of the attributes."""
+    """Base class of counters that survive a restart. `_counted` names their attributes."""
 
     _counted: tuple[str, ...] = ()
 
     def state(self) -> dict[str, Any]:
-        """Content of the counters, for JSON."""
+        """Return the counters for a checkpoint in JSON."""
         return {name: np.asarray(getattr(self, name)).tolist() for name in self._counted}
 
     def restore(self, state: Mapping[str, Any]) -> None:
-        """Go on from the result of `state`; `QuorumError` if that has another number of states."""
+        """Restore the counters from `state()`; raise `QuorumError` for another number of states."""
         for name in self._counted:
             now = np.asarray(getattr(self, name))
             stored = np.asarray(state[name], dtype=now.dtype)
@@ -114,7 +114,8 @@ class Exchange(Counts):
         self.number = 0
         self.permutation: Integers = np.arange(self.n)
         self.proposed: Integers = np.zeros((self.n, self.n), dtype=np.int64)
-        self.accepted, self.probability = self.proposed.copy(), np.zeros((self.n, self.n))
+        self.accepted = self.proposed.copy()
+        self.probability = np.zeros((self.n, self.n))
 
     def attempt(self, u: npt.ArrayLike) -> Integers:
         """Make the next attempt, from reduced energies u of every replica in every state.
@@ -134,7 +135,8 @@ class Exchange(Counts):
             raise QuorumError(f"reduced energies: got shape {matrix.shape}, NaN for replicas {bad}")
         permutation = self.permutation.copy()
         for low, high, drawn in self._rounds():
-            a, b = permutation[low], permutation[high]
+            a = permutation[low]
+            b = permutation[high]
             with np.errstate(invalid="ignore"):  # inf − inf is never accepted
                 log_ratio = matrix[a, low] + matrix[b, high] - matrix[a, high] - matrix[b, low]
                 p = np.exp(np.minimum(0.0, log_ratio))
@@ -150,7 +152,7 @@ class Exchange(Counts):
         return permutation
 
     def decide(self, u: npt.ArrayLike) -> Integers:
-        """The next attempt, in the order of the states.
+        """Make the next attempt, with configurations indexed by their state instead of replica.
 
         Args:
             u: (S, S) reduced energy of the configuration of each state in every state.
@@ -162,11 +164,11 @@ class Exchange(Counts):
         return np.asarray(place[self.attempt(np.asarray(u, dtype=float)[place])])
 
     def needed(self) -> npt.NDArray[np.bool_]:
-        """(S, S) elements of u that the next `decide` will read."""
+        """Return a mask (S, S) of the elements of u that the next `decide` may read."""
         return np.asarray(self.wanted()[self.permutation])
 
     def wanted(self) -> npt.NDArray[np.bool_]:
-        """(R, S) elements of u that the next `attempt` will read."""
+        """Return a mask (R, S) of the elements of u that the next `attempt` may read."""
         rounds = list(self._rounds())
         result = np.full((self.n, self.n), len(rounds) > 1)
         for low, high, _ in rounds:
@@ -175,7 +177,7 @@ class Exchange(Counts):
         return result
 
     def _rounds(self) -> Iterator[tuple[Integers, Integers, Array]]:
-        """Lower states, upper states and random numbers of the pairs of each round."""
+        """Yield the lower states, upper states and random numbers of the pairs of each round."""
         if self.scheme in ("neighbors", "random_neighbors"):
             for index, row in enumerate(self._uniforms(self.per_attempt)):
                 parity = (self.number * self.per_attempt + index) % 2
@@ -195,12 +197,16 @@ class Exchange(Counts):
                 yield low, np.maximum(places[first], places[second]), row[low]
 
     def _uniforms(self, rows: int) -> Array:
+        """Return the uniform random numbers (rows, n) of the next attempt."""
         source = np.random.Philox(key=self.seed, counter=self.number * _ATTEMPT_COUNTERS)
         return np.random.Generator(source).random((rows, self.n))
 
 
 def check_size(n: int, scheme: str, per_attempt: int) -> None:
-    """Raise `QuorumError` if an attempt among n states is too large to be made."""
+    """Raise `QuorumError` if n states are too many, or an attempt needs too many random numbers.
+
+    The arguments are those of `Exchange`.
+    """
     at_most("states to exchange", n, checks.STATES)
     n_numbers = per_attempt * n ** {"all_pairs": 2, "gibbs": 3}.get(scheme, 1)
     name = f'per_attempt = {per_attempt} with {n} states and the scheme "{scheme}"'
@@ -210,11 +216,12 @@ def check_size(n: int, scheme: str, per_attempt: int) -> None:
 
 @lru_cache(maxsize=8)
 def _tournament(n: int) -> tuple[Integers, Integers]:
-    """Rounds in which each of n meets every other one once: two arrays of rounds × pairs."""
+    """Return a round-robin tournament of n players, as two arrays (rounds, pairs) of opponents."""
     last = n - 1 + n % 2  # the last one keeps its seat at a table, and all others move on by one
     turns = np.arange(last)[:, None]
     table = np.hstack([(np.arange(last) + turns) % last, np.full_like(turns, last)])
-    first, second = table[:, : last // 2 + 1], table[:, : last // 2 : -1]
+    first = table[:, : last // 2 + 1]
+    second = table[:, : last // 2 : -1]
     complete = (first < n) & (second < n)  # an odd n leaves one without a partner in each round
     return first[complete].reshape(last, -1), second[complete].reshape(last, -1)
 
@@ -255,7 +262,8 @@ class Mixing(Counts):
         """Count the permutation (S,) after a further attempt: the replica in each state."""
         replicas = np.asarray(permutation, dtype=np.int64)
         self.attempts += 1
-        bottom, top = replicas[0], replicas[-1]
+        bottom = replicas[0]
+        top = replicas[-1]
         # a round trip began at the bottom, and was at the top since
         self.round_trips[bottom] += self._turned[bottom]
         self._turned[bottom] = False
@@ -303,10 +311,13 @@ class Mixing(Counts):
 
 
 def acceptance(proposed: npt.ArrayLike, accepted: npt.ArrayLike) -> Array:
-    """(S − 1,) part of the proposed exchanges between neighbours that were accepted.
+    """Return the fraction (S − 1,) of proposed exchanges between neighbours that were accepted.
 
     The result has less noise if `accepted` is the sum of their probabilities. It is NaN for pairs
     without a proposal.
+
+    Args:
+        proposed, accepted: (S, S) the counters of an `Exchange`.
     """
     with np.errstate(invalid="ignore"):
         return np.asarray(np.diagonal(accepted, offset=1) / np.diagonal(proposed, offset=1))
@@ -318,11 +329,13 @@ def statistics_table(
     temperatures_K: Sequence[float],
     pressures_GPa: Sequence[float | None],
 ) -> str:
-    """Table with a row for each state; numbers of a pair are in the row of its lower state."""
-    shares, means = (
-        [*acceptance(exchange.proposed, accepted), np.nan]
-        for accepted in (exchange.accepted, exchange.probability)
-    )
+    """Format the acceptance and mixing of a replica exchange as a table with a row per state.
+
+    The numbers of a pair are in the row of its lower state. A pressure of None means constant
+    volume.
+    """
+    shares = [*acceptance(exchange.proposed, exchange.accepted), np.nan]
+    means = [*acceptance(exchange.proposed, exchange.probability), np.nan]
     columns: dict[str, tuple[str, Any]] = {
         "state": ("13d", range(exchange.n)),
         "temperature_K": ("13.4f", temperatures_K),
@@ -363,7 +376,7 @@ def statistics_table(
 
 
 def geometric(low_K: float, high_K: float, n: int) -> Array:
-    """n temperatures with equal ratios, from the lowest to the highest."""
+    """Return n temperatures in K with equal ratios, from `low_K` to `high_K`."""
     if not (n >= 2 and 0 < low_K < high_K < math.inf):
         raise QuorumError(
             f"ladder: got {n} temperatures from {low_K} to {high_K} K; expected two or more, rising"
@@ -384,11 +397,12 @@ class Plan:
 
     @property
     def n(self) -> int:
+        """The number of replicas."""
         return len(self.temperatures_K)
 
 
 def round_trip_attempts(acceptance: npt.ArrayLike) -> float:
-    """Mean number of attempts for a round trip of one replica, from the bottom to the top and back.
+    """Return the mean number of attempts that a replica needs from bottom to top and back.
 
     Args:
         acceptance: (S − 1,) acceptance of neighbours, with the scheme "neighbors".
@@ -438,7 +452,13 @@ def plan_from_acceptance(
     n: int | None = None,
     acceptance: float = 0.4,
 ) -> Plan:
-    """Plan a ladder as `plan` does, from the `measured` acceptance (S − 1,) of another ladder."""
+    """Plan a ladder as `plan` does, from the acceptance that was measured with another ladder.
+
+    Args:
+        temperatures_K: (S,) rising temperatures of the ladder that was run.
+        measured: (S − 1,) acceptance between its neighbours.
+        n: number of replicas. None: as few as give the `acceptance`.
+    """
     kelvin = np.asarray(temperatures_K, dtype=float)
     rising = len(kelvin) > 1 and kelvin[0] > 0 and (np.diff(kelvin) > 0).all()
     expect(rising, "temperatures_K", kelvin.tolist(), "two or more, rising")
@@ -449,7 +469,8 @@ def plan_from_acceptance(
 
 def _from_lengths(kelvin: Array, lengths: Array, n: int | None, acceptance: float) -> Plan:
     """Plan temperatures at equal distances, from the lengths ℓ between given temperatures."""
-    log_T, total = np.log(kelvin), np.cumsum([0.0, *lengths])
+    log_T = np.log(kelvin)
+    total = np.cumsum([0.0, *lengths])
     if n is None:
         expect(0 < acceptance < 1, "acceptance", acceptance, "a number between 0 and 1")
         from scipy.special import erfcinv

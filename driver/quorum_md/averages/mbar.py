@@ -10,7 +10,7 @@ from ..base.arrays import Array
 from ..errors import QuorumError
 
 _SOLVED = 1e-9  # largest deviation from 1 of the sum of the weights in a state
-_MOST_PASSES = 100  # that exponentiate the whole matrix
+_MOST_PASSES = 100  # outer iterations, each of which exponentiates the whole matrix
 _MOST_STEPS = 10  # in one pass
 _LONGEST_STEP = 5.0  # of a reduced free energy
 _NEGLIGIBLE = -200.0  # least exponent, since the products of tinier numbers are slow
@@ -36,10 +36,12 @@ def guess_free_energies(u: Array, counts: Array) -> Array:
 
 
 def solve_mbar(u: Array, counts: Array, free: Array | None = None) -> tuple[Array, Array]:
-    """Solve the MBAR equations; the arguments are those of `guess_free_energies`.
+    """Solve the MBAR equations for the weights of n frames in S states.
 
     Args:
-        free: (S,) reduced free energies to start from, if better ones are known.
+        u: (S, n) reduced energies, whose frames are in the order of the states that sampled them.
+        counts: (S,) positive numbers of frames from each state.
+        free: (S,) reduced free energies to start from; by default `guess_free_energies`.
 
     Returns:
         Weights (n, S) of the frames in the states, and the logarithm (n,) of the density of the
@@ -84,17 +86,19 @@ def _improve(densities: Array, counts: Array) -> tuple[Array, bool]:
     change = np.zeros(len(counts))
     sums = sum_weights(change)
     weights = densities / (counts @ densities)
-    # it hardly changes near the solution, and is the dearest part of a step
+    # the inverse Jacobian is reused: it is expensive, and hardly changes near the solution
     inverse = np.linalg.pinv(np.diag(sums) - weights @ weights.T * counts, rcond=1e-10)
     for _ in range(_MOST_STEPS):
         if np.abs(sums - 1).max() < _SOLVED:
             return change, True
         newton = inverse @ (1 - sums)
         newton *= _LONGEST_STEP / max(np.abs(newton).max(), _LONGEST_STEP)
-        step, new_sums = newton, sum_weights(change + newton)
+        step = newton
+        new_sums = sum_weights(change + newton)
         if measure_miss(new_sums) > measure_miss(sums) / 2:
             plain = np.clip(-np.log(sums), -_LONGEST_STEP, _LONGEST_STEP)
             if measure_miss(of_plain := sum_weights(change + plain)) < measure_miss(new_sums):
                 step, new_sums = plain, of_plain
-        change, sums = change + step, new_sums
+        change = change + step
+        sums = new_sums
     return change, False

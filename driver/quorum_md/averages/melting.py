@@ -35,7 +35,7 @@ _CHI2_CHANCE = 0.01
 
 
 def least_squares(rows: Array, weight: Array) -> tuple[Array, Array]:
-    """Solve a linear least-squares problem for any n values.
+    """Solve a weighted linear least-squares problem, in a form that applies to any n values.
 
     Args:
         rows: (n, c) derivatives of the values with respect to c coefficients.
@@ -49,7 +49,11 @@ def least_squares(rows: Array, weight: Array) -> tuple[Array, Array]:
 
 
 def excess_scatter(chi2: float, freedom: int) -> float:
-    """Factor √(χ²/freedom) by which errors are too small; 1 if chance explains the scatter."""
+    """Return the factor √(χ²/freedom) by which errors are too small for the observed scatter.
+
+    `freedom` is the number of degrees of freedom. The factor is 1 if chance gives as large a χ²
+    with a probability of 1 % or more.
+    """
     from scipy.special import chdtrc
 
     chance = freedom <= 0 or chdtrc(freedom, chi2) >= _CHI2_CHANCE
@@ -65,7 +69,15 @@ class Curve:
     """
 
     def __init__(self, T: Array, mu: Array, variance: Array, degree: int, fusion: Array) -> None:
-        self.center, self.degree = float(T.mean()), degree
+        """Fit the polynomial.
+
+        Args:
+            T: (n_T,) temperatures in K.
+            mu, variance: (n_T,) Δμ per atom in eV, and its squared errors.
+            fusion: (n_h, 3) temperature in K, enthalpy of fusion per atom in eV, and its error.
+        """
+        self.center = float(T.mean())
+        self.degree = degree
         at, h, h_error = fusion.T
         beyond = BEYOND if len(at) else 0.0
         self.range_K = T.min() * (1 - beyond), T.max() * (1 + beyond)
@@ -75,25 +87,37 @@ class Curve:
         self.of_shifts = np.zeros((degree + 1, len(T)))
         self.of_shifts[first:] = least_squares(self.rows(T)[:, first:], 1 / variance)[0]
         rows = np.vstack([self.rows(T), at[:, None] * self.slopes(at) - self.rows(at)])
-        values, weight = np.append(mu, h), 1 / np.append(variance, h_error**2)
+        values = np.append(mu, h)
+        weight = 1 / np.append(variance, h_error**2)
         fit, self.covariance = least_squares(rows, weight)
         self.coefficients: Array = fit @ values
         self.chi2 = float(weight @ (values - rows @ self.coefficients) ** 2)
         self.freedom = len(values) - degree - 1
         # a slope from enthalpies holds as far as these are constant, even for close temperatures
         least = SHIFT_DOUBTFUL * self.center
-        self.width_K = max(float(np.ptp(T)), least) if len(at) else float(np.ptp(T)) or least
+        span_K = float(np.ptp(T))
+        self.width_K = max(span_K, least) if len(at) else (span_K or least)
 
     def rows(self, T: Array | float) -> Array:
-        """(n, degree + 1) derivatives of Δμ(T) with respect to the coefficients."""
+        """Return the derivatives (n, degree + 1) of Δμ(T) with respect to the coefficients."""
         return np.vander(np.atleast_1d(T) - self.center, self.degree + 1)
 
     def slopes(self, T: Array | float) -> Array:
-        """(n, degree + 1) derivatives of dΔμ/dT; the difference is exact for a parabola."""
+        """Return the derivatives (n, degree + 1) of dΔμ/dT with respect to the coefficients.
+
+        The central difference is exact for a parabola.
+        """
         return (self.rows(T + 1) - self.rows(T - 1)) / 2
 
     def root(self, coefficients: Array) -> tuple[float, float] | None:
-        """The root with rising Δμ that is nearest to the temperatures, and the slope there."""
+        """Find the root with rising Δμ that is nearest to `center`.
+
+        Args:
+            coefficients: (degree + 1,) of a polynomial in T − center, the highest power first.
+
+        Returns:
+            The temperature in K and the slope there in eV/K; None if no such root is near.
+        """
         steep = np.polyder(coefficients)
         roots = [float(r.real) for r in np.roots(coefficients) if abs(r.imag) < 1e-9]
         near = [r for r in roots if np.polyval(steep, r) > 0 and abs(r) < 3 * self.width_K]
@@ -160,7 +184,7 @@ def shifted_melting_point(
     temperature_error_K: float = 0.0,
     enthalpy_error_eV: float = 0.0,
 ) -> MeltingPoint:
-    """Melting points of the members from a known one of the driving potential.
+    """Compute the melting points of the members from the known one of the driving potential.
 
     T_m^(i) = T_m (1 − δμ_i/Δh), with the enthalpy of fusion Δh.
 
@@ -176,11 +200,13 @@ def shifted_melting_point(
     for name, value in given.items():
         expect(value > 0, name, value, "a positive number")
     slope = enthalpy_of_fusion_eV / temperature_K
-    members, moved = temperature_K - shift.members_eV / slope, shift.mean_eV / slope
+    members = temperature_K - shift.members_eV / slope
+    moved = shift.mean_eV / slope
     # noise that all members share moves the melting point; the other noise is in their spread
     common = shift.sampling_error**2
     by_enthalpy = moved * enthalpy_error_eV / enthalpy_of_fusion_eV
-    largest, doubts = float(np.abs(members - temperature_K).max()), list[Reason]()
+    largest = float(np.abs(members - temperature_K).max())
+    doubts = list[Reason]()
     if largest > SHIFT_DOUBTFUL * temperature_K:
         doubts.append(
             Reason(
@@ -217,7 +243,7 @@ def melting_point(
     enthalpies: Sequence[tuple[float, float, float]] = (),
     enthalpy_shifts: Sequence[Shifts] = (),
 ) -> MeltingPoint:
-    """Melting point of every member from chemical potentials at several temperatures.
+    """Find the melting point of every member from chemical potentials at several temperatures.
 
     It is the root of Δμ_ref(T) + δμ_i(T), where Δμ(T) is fitted by a polynomial. Enthalpies of
     fusion, Δh = T dΔμ/dT − Δμ, help to determine the slope if there are few temperatures.
@@ -333,7 +359,16 @@ def _doubts(
     n_without: int,
     has_lines: bool,
 ) -> list[Reason]:
-    doubts, where = list[Reason](), f"{T.min():g} … {T.max():g} K"
+    """Return the reasons against a fitted melting point: missing roots, poor fit, extrapolation.
+
+    Args:
+        scatter: the result of `excess_scatter` for the curve.
+        root, members: melting points in K of the mean, and (K,) of the members.
+        n_without: number of members whose curve has no root.
+        has_lines: the members have their own enthalpies, and may melt outside the temperatures.
+    """
+    doubts = list[Reason]()
+    where = f"{T.min():g} … {T.max():g} K"
     if n_without:
         doubts.append(
             Reason(

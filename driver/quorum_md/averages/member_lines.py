@@ -20,7 +20,7 @@ _LEAST_ERROR_EV = 1e-9  # for members that differ by constants
 
 
 class Shifts(NamedTuple):
-    """A quantity per atom of each member, less that of their mean."""
+    """A quantity per atom of each member, minus that of their mean."""
 
     values_eV: Array  # (K,)
     errors_eV: Array  # (K,) from sampling
@@ -36,7 +36,12 @@ class MemberLines(NamedTuple):
 def measure_enthalpy_shifts(
     members_eV: Array, work_eV: Array, kT_eV: float, n_atoms: int
 ) -> Shifts:
-    """Return the first-order shifts of the enthalpy, from energies (n, K) and P V (n,) of a run."""
+    """Compute each member's enthalpy per atom minus that of their mean, to first order.
+
+    Args:
+        members_eV: (n, K) energies of the members in a run that their mean drove.
+        work_eV: (n,) pressure times volume.
+    """
     mean_eV = members_eV.mean(axis=1)
     gaps_eV = members_eV - mean_eV[:, None]
     enthalpy_eV = mean_eV + work_eV
@@ -46,7 +51,7 @@ def measure_enthalpy_shifts(
 
 
 def add_shifts(parts: Sequence[tuple[Shifts, float]]) -> Shifts:
-    """Return the sum of shifts times factors, from independent runs."""
+    """Form a linear combination of (shifts, factor) pairs from independent runs."""
     values_eV = np.sum([factor * part.values_eV for part, factor in parts], axis=0)
     variances_eV2 = np.sum([(factor * part.errors_eV) ** 2 for part, factor in parts], axis=0)
     return Shifts(values_eV, np.sqrt(variances_eV2))
@@ -59,10 +64,17 @@ def fit_member_lines(
     enthalpies: Sequence[Shifts],
     distances: Array,
 ) -> MemberLines:
-    """Fit a line to δμ of crystal less melt, and δh of melt less crystal, at some temperatures.
+    """Fit a straight line δμ(T) for each member, to its chemical potentials and enthalpies.
 
-    The enthalpies lack their second order, of about 1.5 kT ε² for the distances ε (K,). This lowers
-    their weight against runs at distant temperatures.
+    The enthalpies lack their second order, of about 1.5 kT ε². This lowers their weight against
+    runs at distant temperatures.
+
+    Args:
+        temperatures_K: (n,) temperatures of the runs.
+        center_K: the temperature at which the value of each line is given.
+        potentials: δμ of the crystal minus the melt, at each temperature.
+        enthalpies: δh of the melt minus the crystal, at each temperature.
+        distances: (K,) distance ε of each member; see the module `distance`.
     """
     n_runs = len(temperatures_K)
     of_potentials = np.column_stack([temperatures_K - center_K, np.ones(n_runs)])

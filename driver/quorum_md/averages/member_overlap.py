@@ -80,7 +80,7 @@ class OverlapSums:
         self._tilted: list[Array] = [np.zeros((4, 1))] * 3
 
     def add(self, w: Array, h: Array) -> None:
-        """Add c frames with weights w (c,) and h (c, K)."""
+        """Add c frames, with their weights w (c,) and the members' h = (V − V_ref)/kT (c, K)."""
         h = np.column_stack([h, np.zeros(len(w))])
         w, h = w[w > 0, None], h[w > 0]
         if not len(w):
@@ -101,12 +101,17 @@ class OverlapSums:
             old = self._tilted[k] * np.exp(p * (self._top - highest))
             self._tilted[k] = old + new * np.exp(p * (top - highest))
         sums = np.broadcast_arrays(w, w**2, w * h, w * h**2)
-        self._plain, self._top = self._plain + np.sum(sums, axis=1), highest
+        self._plain = self._plain + np.sum(sums, axis=1)
+        self._top = highest
 
     def result(self, advice: str = CLOSER) -> Overlap:
-        """`Overlap` of all frames so far; raises `QuorumError` if one has all the weight.
+        """Return the `Overlap` of all frames so far.
 
-        `advice` is given if the weights leave too few frames.
+        Args:
+            advice: the remedy to suggest if the weights leave too few frames.
+
+        Raises:
+            QuorumError: one frame has all the weight.
         """
         w, ww, wh, whh = self._plain
         if not ww[0] < (1 - _ONE_FRAME) * w[0] ** 2:
@@ -129,7 +134,7 @@ class OverlapSums:
 
 
 def _fit_distribution(sums: Array, origin: Array) -> tuple[Array, Array, Array]:
-    """Fit a distribution to ln w, and extrapolate it to a run without an end.
+    """Fit a distribution to ln w, and extrapolate it to an infinitely long run.
 
     A shifted Gamma distribution is fitted to the first three moments of ln w with the weights √w,
     for which a run has enough frames. Its cumulant generating function K(λ) = −k ln(1 − λθ) gives
@@ -156,7 +161,7 @@ def _fit_distribution(sums: Array, origin: Array) -> tuple[Array, Array, Array]:
 
 
 def _tilted_moments(k: float, theta: float) -> tuple[Array, Array]:
-    """`Overlap.moments` of a Gamma distribution that was fitted with the weights √w.
+    """Return `Overlap.moments` of a Gamma distribution that was fitted with the weights √w.
 
     A further weight wᵗ turns its scale θ into θ/(1 − tθ): t = ½ for w, t = 3/2 for w².
     """
@@ -165,7 +170,9 @@ def _tilted_moments(k: float, theta: float) -> tuple[Array, Array]:
     for t in (0.5, 1.5):
         scale = theta / (1 - t * theta)
         d = k * scale - mean
-        m2, m3, m4 = k * scale**2, 2 * k * scale**3, 3 * k * (k + 2) * scale**4
+        m2 = k * scale**2
+        m3 = 2 * k * scale**3
+        m4 = 3 * k * (k + 2) * scale**4
         result.append(
             np.array([d, d**2 + m2, d**3 + 3 * d * m2 + m3,
                       d**4 + 6 * d**2 * m2 + 4 * d * m3 + m4])

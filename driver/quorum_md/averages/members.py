@@ -16,13 +16,21 @@ from .origin import Origin
 # --------------------------------------------------------------------------------------------------
 # Members of a committee that are copies of each other.
 
-_SINGLE_PRECISION = 3e-7  # of single precision, relative to the largest value
+_SINGLE_PRECISION = 3e-7  # rounding error, relative to the largest value
 _OF_SPREAD = 1e-3  # largest difference of copies, relative to the range of all members
 _EXACT = 1e-12
 
 
 def find_originals(values: Array, rounding: float = _SINGLE_PRECISION) -> list[int]:
-    """Return for each member the first one that has its values (n, K), which may be itself."""
+    """Find the members that are copies of an earlier member.
+
+    Args:
+        values: (n, K) predictions of the members, such as their energies in n frames.
+        rounding: relative precision of the values.
+
+    Returns:
+        For each member, the index of the first member with the same values; this may be its own.
+    """
     size = np.abs(values).max()
     limit = min(rounding * size, _OF_SPREAD * np.ptp(values, axis=1).max()) + _EXACT * size
     originals: list[int] = []
@@ -33,7 +41,12 @@ def find_originals(values: Array, rounding: float = _SINGLE_PRECISION) -> list[i
 
 
 def describe_copies(originals: Sequence[int], names: Sequence[str] = ()) -> str:
-    """Return a sentence on the copies in the result of `find_originals`, or "" without any."""
+    """Return a sentence on the members that are copies, or "" if there are none.
+
+    Args:
+        originals: the result of `find_originals`.
+        names: names of the members; by default they are numbered.
+    """
     names = names or [f"member {k}" for k in range(len(originals))]
     pairs = [f"{names[k]} equals {names[x]}" for k, x in enumerate(originals) if x != k]
     if not pairs:
@@ -47,19 +60,21 @@ def describe_copies(originals: Sequence[int], names: Sequence[str] = ()) -> str:
 # Members whose energies differ only by constants, so that they give all frames the same weights.
 #
 # Their averages then agree whatever the error of the model is, as for atoms beyond their cutoff.
+# A gap is the difference between the energies of two members in one frame.
 
 _LEAST_KT = 1e-4  # smaller fluctuations of a gap count as none; no model is that accurate
 _STEPS = 3.0  # largest fluctuation by rounding, in steps of the last digit; sums gather several
 _COARSEST = 1e-5  # largest such step over the energy: six printed digits
 _OF_DOUBLES = 1e-14  # the same ratio, below which two gaps are one number in double precision
-_FEWEST_FRAMES, _MOST_FRAMES = 20, 1000  # that show the steps
+_FEWEST_FRAMES, _MOST_FRAMES = 20, 1000  # from which the step of the rounding is measured
 
 
 def rounding_kT(member_energies_eV: Array, kT_eV: float) -> float:
-    """The largest standard deviation of a gap between members (n, K) that tells nothing, in kT.
+    """Return the fluctuation, in kT, that rounding alone can give to differences between members.
 
-    Gaps of energies in single precision, or with few printed digits, are multiples of one step.
-    The size of the energies does not give this step, as their zero may be far away.
+    Differences of energies (n, K) in single precision, or with few printed digits, are multiples of
+    one step. The step is measured from these differences: the size of the energies does not give
+    it, as their zero may be far away. The result is a standard deviation, and at least 1e-4.
     """
     energies_eV = member_energies_eV[:: 1 + len(member_energies_eV) // _MOST_FRAMES]
     size_eV = np.abs(energies_eV).max()
@@ -98,8 +113,12 @@ def compute_interval_factor(n_members: int) -> float | None:
 def read_calibration(origin: Origin, folder: Path) -> bool | None:
     """Return whether the spread of a committee was fitted to its errors; None if no file tells.
 
-    Members with names are potentials as they were trained. A committee in one file states its
-    calibration there; that file is looked for from the `folder` of its runs.
+    A committee of separately named potentials is used as it was trained, and so is not calibrated.
+    A committee in one model file states its calibration in that file.
+
+    Args:
+        origin: the origin of a result, which names the committee.
+        folder: the folder of the runs, where the search for the model files starts.
     """
     if len(origin.potentials) > 1:
         return False
@@ -112,7 +131,10 @@ def read_calibration(origin: Origin, folder: Path) -> bool | None:
 def describe_interval(n_members: int, calibrated: bool | None, half_width: str = "") -> str:
     """Return a line on the 68 % interval; it is empty unless there are two to eight members.
 
-    `half_width` is that of a single result with its unit, such as "58 K".
+    Args:
+        calibrated: the result of `read_calibration`.
+        half_width: half width of the interval with its unit, such as "58 K". If it is empty, the
+            width is given as a multiple of the model error.
     """
     factor = compute_interval_factor(n_members)
     if factor is None:
@@ -122,9 +144,10 @@ def describe_interval(n_members: int, calibrated: bool | None, half_width: str =
 
 
 def interval_for_json(model_error: Any, n_members: int, calibrated: bool | None) -> dict[str, Any]:
-    """Return the keys of JSON on the 68 % interval.
+    """Return the JSON entries on the 68 % interval and on the calibration of the committee.
 
-    Its half width has the shape of the model error, and is NaN where noise hides this.
+    The half width has the shape of `model_error`, and is NaN where sampling noise hides the model
+    error. `calibrated` is the result of `read_calibration`.
     """
     factor = compute_interval_factor(n_members)
     resolved = np.where(np.equal(model_error, 0), np.nan, model_error)[()]
@@ -144,12 +167,16 @@ def interval_for_json(model_error: Any, n_members: int, calibrated: bool | None)
 # what the first does, which independent models never do.
 
 MIRROR = -0.9  # not −1, which a symmetric committee may have by design
-_MOST_DEPARTURE = 0.02  # largest departure from it, over the fluctuation of a member
-_MOST_TESTED_FRAMES = 1000  # that are looked at
+_MIRROR_TOLERANCE = 0.02  # largest deviation from this ratio, over the fluctuation of a member
+_MOST_TESTED_FRAMES = 1000  # longer runs are thinned to about this many frames
 
 
 def marked(samples: Array) -> Array:
-    """Deviations (K, P) with the mark and with the mean 0, from independent samples; K ≥ 4."""
+    """Give independent samples (K, P) the mark of a linear response, and the mean 0; K ≥ 4.
+
+    In the returned copy, the second sample is `MIRROR` times the first. The samples from the third
+    on are shifted so that the mean over all K is 0.
+    """
     result = samples.copy()
     result[1] = MIRROR * result[0]
     result[2:] -= result.sum(axis=0) / (len(result) - 2)
@@ -157,7 +184,10 @@ def marked(samples: Array) -> Array:
 
 
 def are_linear(member_energies_eV: Array) -> bool:
-    """True if energies (n, K) have the mark."""
+    """Return whether energies (n, K) are those of members that are a linear response of one model.
+
+    Such members are recognised by the mark that `marked` gives them.
+    """
     n_frames, n_members = member_energies_eV.shape
     if n_members < 4 or n_frames < 4:
         return False
@@ -168,4 +198,4 @@ def are_linear(member_energies_eV: Array) -> bool:
     # what does not follow the first member: if all do, any ratio may occur by chance
     others = gaps_eV - np.outer(first, first @ gaps_eV) / max(first @ first, 1e-300)
     miss = np.std(gaps_eV[:, 1] - MIRROR * first) + 1e-6 * first.std()
-    return bool(miss < _MOST_DEPARTURE * min(first.std(), others.std()))
+    return bool(miss < _MIRROR_TOLERANCE * min(first.std(), others.std()))

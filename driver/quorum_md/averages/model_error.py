@@ -14,7 +14,7 @@ _FEWEST_SAMPLES = 100.0  # so that the wider noise takes at most 3 % from a mode
 
 
 def spread(members: Array, sampling_centred: Array) -> tuple[Any, Any, Any]:
-    """Model error from the averages of the members (K, …).
+    """Compute the model error from the averages (K, …) of the members.
 
     Args:
         sampling_centred: (K, …) squared sampling errors of each member against the mean over the
@@ -49,7 +49,7 @@ def widen_skewed_noise(members: Array, sampling_centred: Array, n_independent: f
 
 
 def without_noise(whole: Array, noise: Array, n_members: int) -> Array:
-    """Variance over the members less that of sampling noise.
+    """Subtract the variance due to sampling `noise` from the `whole` variance over the members.
 
     It is 0 if noise alone would give as large a variance in one of ten runs.
     """
@@ -60,10 +60,11 @@ def without_noise(whole: Array, noise: Array, n_members: int) -> Array:
 
 
 def upper_bound(uncorrected: Any, noise: Any, n_members: int) -> Any:
-    """Upper bound of a model error that sampling noise hides; it holds in nine of ten runs.
+    """Return an upper bound of a model error that sampling noise hides; right in 9 of 10 runs.
 
     Args:
-        uncorrected, noise: the second and the third result of `spread`.
+        uncorrected: standard deviation over the members, with sampling noise.
+        noise: standard deviation that sampling noise alone would give. `spread` returns both.
     """
     from scipy.special import chdtri
 

@@ -16,9 +16,9 @@ from ..base.arrays import Array
 from .ensemble import ExchangeFrames, FrameRows, chunks
 from .timeseries import MAX_BLOCKS, block_length, block_means
 
+_NO_OVERLAP = 1e-20  # negligible sum of the products of two weights, each of which sums to 1
 # limit of |h| in e^{−h}; with larger ones, direct reweighting has no frames left anyway
-_NO_OVERLAP = 1e-20  # sum of the products of two weights, each of which sums to 1
-_LARGEST = 300.0
+_LARGEST_EXPONENT = 300.0
 # most blocks of all replicas together, so that the time for a state does not grow with their number
 _BLOCKS_OF_REPLICAS = 8 * MAX_BLOCKS
 
@@ -52,7 +52,10 @@ class Sums:
         return 1 / (1 - self.ww[0, 0, 0] / self.w[0] ** 2)
 
     def about(self, a: Array, h: Array) -> Sums:
-        """Sums of the shifted a − a₀ (R, m) and h − h₀ (R,). Sums with e^{−h} stay unshifted."""
+        """Return the sums of a − a₀ and h − h₀, for the centres `a` (R, m) and `h` (R,).
+
+        Sums with e^{−h} stay unshifted.
+        """
 
         def central(powers: Array, centre: Array) -> Array:
             shifted = powers.copy()
@@ -86,14 +89,16 @@ Chunk = tuple[Array, Array, Array, Array]
 
 
 def block_sums(chunk: Chunk, length: int, direct: bool) -> Sums:
-    """Sums over blocks of `length` frames, which must divide the number of frames.
+    """Sum the frames of a chunk over blocks of `length` frames, which must divide their number.
 
     Sums with e^{−h} are made only for `direct` reweighting.
     """
     w, h, a, states = (x.reshape(len(x) // length, length, *x.shape[1:]) for x in chunk)
     w = w[:, :, None]
     last = a if a.ndim == 3 else a[:, :, -1]
-    tilted = w * np.exp(np.clip(-h, -_LARGEST, _LARGEST)) if direct else w[:, :, :0]
+    tilted = (
+        w * np.exp(np.clip(-h, -_LARGEST_EXPONENT, _LARGEST_EXPONENT)) if direct else w[:, :, :0]
+    )
 
     def times(factor: Array) -> Array:
         """Σ of the observable times a factor (B, length, R), over the frames of each block."""
@@ -156,13 +161,16 @@ class Summation:
     direct: bool  # with the sums of direct reweighting
 
     def over(self, rows: slice) -> Sums:
-        """Sums over all frames in a slice."""
+        """Sum all frames of a slice into one block."""
         parts = chunks(rows.stop, self.size, rows.start)
         sums = [block_sums(self.frames(x), x.stop - x.start, self.direct) for x in parts]
         return concat_blocks(sums).total()
 
     def by_state(self, n_frames: int) -> Sums:
-        """(S,) sums over all frames, each weighted by its MBAR weight in one of S pooled states."""
+        """Sum all frames once for each of S pooled states, with their MBAR weights in it.
+
+        The result has a block for each state.
+        """
         by_state: dict[int, list[Sums]] = {}
         for rows in chunks(n_frames, self.size):
             w, h, a, states = self.frames(rows)
@@ -173,10 +181,11 @@ class Summation:
         return concat_blocks([concat_blocks(parts).total() for parts in by_state.values()])
 
     def of_run(self, run: slice) -> SeriesSums:
-        """Sums over the blocks of an uninterrupted run."""
+        """Sum the frames of an uninterrupted run over blocks."""
         n_frames = run.stop - run.start
         length = block_length(n_frames, self.blocks)
-        size, end = -(-self.size // length) * length, run.stop - n_frames % length
+        size = -(-self.size // length) * length
+        end = run.stop - n_frames % length
         blocks = [
             block_sums(self.frames(part), length, self.direct)
             for part in chunks(end, size, run.start)
@@ -186,7 +195,7 @@ class Summation:
         return SeriesSums(concat_blocks(blocks), length, n_frames, total)
 
     def _over_places(self, places: NDArray[np.intp]) -> Sums:
-        """Sums over B blocks, given by the places (B, length) of their frames; −1 for none.
+        """Sum over B blocks, given by the indices (B, length) of their frames; −1 for none.
 
         Only blocks with a frame are computed, since a replica seldom visits one of many states.
         """
@@ -207,7 +216,7 @@ class Summation:
         return Sums(*arrays)
 
     def of_exchange(self, exchange: ExchangeFrames, runs: Sequence[slice]) -> SeriesSums:
-        """Sums over the blocks of every replica.
+        """Sum the frames of a replica exchange over blocks, along each replica.
 
         Args:
             runs: frames of each state of the exchange.

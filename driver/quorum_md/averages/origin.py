@@ -23,7 +23,7 @@ class Origin(Restorable):
     own_committee: bool = False  # its observable has a committee beside that of the potential
 
     def sources(self) -> dict[str, Any]:
-        """Committee and runs, for JSON."""
+        """Return the model files, the members' names and the digests of the runs, for JSON."""
         return {"models": dict(self.models), "potentials": self.potentials, "runs": self.runs}
 
     @property
@@ -33,21 +33,23 @@ class Origin(Restorable):
 
 
 def joined_origin(origins: Sequence[Origin], name: str, unit: str) -> Origin:
-    """The origin of a result that is made of others, which are of one committee."""
-    return Origin(
-        name,
-        unit,
-        {digest: file for origin in origins for digest, file in origin.models.items()},
-        next((origin.potentials for origin in origins if origin.potentials), ()),
-        tuple(dict.fromkeys(run for origin in origins for run in origin.runs)),
-    )
+    """Return the origin of a result that combines several results of one committee.
+
+    The model files and runs of all `origins` are merged; `name` and `unit` label the new result.
+    """
+    models = {digest: file for origin in origins for digest, file in origin.models.items()}
+    potentials = next((origin.potentials for origin in origins if origin.potentials), ())
+    runs = tuple(dict.fromkeys(run for origin in origins for run in origin.runs))
+    return Origin(name, unit, models, potentials, runs)
 
 
 def check_same_committee(first: Origin, second: Origin, sizes: tuple[int, int]) -> None:
     """Raise `QuorumError` unless member k is the same potential in two results.
 
-    `sizes` are their numbers of members, 0 without a committee. Results of single potentials may
-    be of different ones.
+    Results without a committee pass, even if they come from different potentials.
+
+    Args:
+        sizes: numbers of members of the two results; 0 without a committee.
     """
     if sizes[0] != sizes[1]:
         found = [f"{n} members" if n else "no committee" for n in sizes]
@@ -71,7 +73,7 @@ def check_same_committee(first: Origin, second: Origin, sizes: tuple[int, int]) 
 
 
 def other_potentials(first: Origin, second: Origin) -> Reason | None:
-    """A doubt if two results without a committee name different potentials; else None."""
+    """Return a reason if two results without a committee name different potentials, else None."""
     if first.potentials == second.potentials and _digests(first) == _digests(second):
         return None
     names = [", ".join(x.potentials or x.models.values()) or "unnamed" for x in (first, second)]
@@ -83,7 +85,7 @@ def other_potentials(first: Origin, second: Origin) -> Reason | None:
 
 
 def _digests(origin: Origin) -> set[str]:
-    """Digests of the model files, cut to the length that folders of `quorum pin` keep."""
+    """Return the digests of the model files, cut to the length that `quorum pin` stores."""
     return {digest[:16] for digest in origin.models}
 
 

@@ -24,16 +24,16 @@ from .equilibration import drift
 from .timeseries import Variance, variance_of_mean
 
 RESOLVED = 5.0  # least G′ over its error; with less, the error of the position is too small
-_POINTS = 8  # of the grid, from one state to the next
-_NODES = np.linspace(-1, 1, 9)  # of a window
+_POINTS = 8  # grid points from one state to the next
+_NODES = np.linspace(-1, 1, 9)  # points of a window, in units of its half width
 _WIDER = 1.3  # ratio of successive windows
-_STEP = 2.0**-7  # of G′, over the distance of two states
+_STEP = 2.0**-7  # finite-difference step for G′, over the distance between two states
 _SHARE = 2.0**-10  # of a member's deviation from the mean, which leaves only its lowest orders
 _BATCH = 8  # estimates whose errors are found at a time
 
 
 class Variant(NamedTuple):
-    """The mean of a committee, moved by a share of the way to one member."""
+    """The mean of a committee, moved by the fraction `share` of the way to one member."""
 
     member: int = 0
     share: float = 0.0
@@ -54,7 +54,7 @@ class Curve(Protocol):
 
 @cache
 def _stencil(order: int) -> Array:
-    """Factors on the values at `_NODES` that give a derivative in the middle.
+    """Return the factors on the values at `_NODES` that give a derivative in the middle.
 
     The polynomial has two orders more, so that the skewness of a peak does not move it.
     """
@@ -74,18 +74,20 @@ class Condition:
     level: float = 0.0
 
     def terms(self) -> tuple[Array, Array]:
-        """Distances from x, and the factors on the values of the curve there."""
+        """Return offsets from x, and the factors on the curve there that give G + level."""
         if not self.order:
             return np.zeros(1), np.ones(1)
         return self.half_width * _NODES, _stencil(self.order) / self.half_width**self.order
 
     def at(self, curve: Curve, x: float, variant: Variant = MEAN) -> tuple[float, Array]:
-        """G, and (n,) what each frame adds to its noise."""
-        value, influence = -self.level, np.zeros(1)
+        """Return G at x, and what each frame (n,) contributes to its noise."""
+        value = -self.level
+        influence = np.zeros(1)
         for distance, factor in zip(*self.terms(), strict=True):
             if abs(factor) * self.half_width**self.order > 1e-9:  # the middle of an odd stencil
                 own, noise = curve.at(x + distance, variant)
-                value, influence = value + factor * own, influence + factor * noise
+                value = value + factor * own
+                influence = influence + factor * noise
         return value, influence
 
 
@@ -101,7 +103,7 @@ class Root:
     relaxations: float = np.inf  # slow ones, on which this error rests
 
     def covers(self, x: float) -> bool:
-        """True if x is within the window."""
+        """Return whether x is within the window of the condition around this root."""
         return abs(x - self.x) <= self.condition.half_width
 
 
@@ -115,41 +117,47 @@ class Table:
         steps = (np.linspace(a, b, _POINTS, endpoint=False) for a, b in pairwise(states))
         self.x = np.concatenate([*steps, states[-1:]])
         values, influences = zip(*map(curve.at, self.x), strict=True)
-        self.values, self._influences = np.array(values), np.array(influences)
+        self.values = np.array(values)
+        self._influences = np.array(influences)
         units = np.eye(len(self.x))
         self._spline = CubicSpline(self.x, units) if len(states) > 1 else None
 
     def factors(self, x: Array | float, order: int = 0) -> Array:
-        """(…, G) factors on the values that give the curve, or a derivative of it, at x (…)."""
+        """Return factors (…, G) on the G grid values that give the curve at x (…).
+
+        With `order` above 0 they give the derivative of that order.
+        """
         if self._spline is None:
             return np.full((*np.shape(x), 1), float(order == 0))
         return np.asarray(self._spline(x, order))
 
     def errors(self, factors: Array) -> Array:
-        """(m,) sampling errors of sums over the values with these factors (m, G)."""
+        """Return the sampling errors (m,) of linear combinations (m, G) of the grid values."""
         batches = (factors[k : k + 4 * _BATCH] for k in range(0, len(factors), 4 * _BATCH))
         variances = [self.curve.variance((x @ self._influences).T).value for x in batches]
         return np.sqrt(np.concatenate([np.empty(0), *variances]))
 
     def significance(self, factors: Array, less: float = 0.0) -> Array:
-        """(m,) sums over the values with factors (m, G), less a number, over their errors."""
+        """Return linear combinations (m, G) of the grid values minus `less`, in standard errors."""
         errors = self.errors(factors)
         return np.asarray((factors @ self.values - less) / np.where(errors > 0, errors, np.inf))
 
     def crossings(self, level: float) -> list[Root]:
-        """All places where the curve crosses a level."""
+        """Find all places where the curve crosses a level."""
         places = _zeros(self.x, self.values - level)
         return self._roots([(x, Condition(0, level=level)) for x in places])
 
     def extrema(self, order: int, sign: float) -> list[Root]:
-        """Maxima of the curve (`order` 1) or of its slope (2), times a sign, in all windows.
+        """Find the extrema of the curve (`order` 1) or of its slope (2), in windows of all widths.
 
-        Those of narrower windows come first.
+        `sign` is 1 for maxima and −1 for minima. Roots from narrower windows come first.
         """
-        found, half_width = [], 2 * np.diff(self.x).min(initial=np.inf)
+        found = []
+        half_width = 2 * np.diff(self.x).min(initial=np.inf)
         while 2 * half_width < np.ptp(self.x):
             condition = Condition(order, float(half_width))
-            first, last = self.x[0] + half_width, self.x[-1] - half_width
+            first = self.x[0] + half_width
+            last = self.x[-1] - half_width
             x = np.array([first, *self.x[(first < self.x) & (self.x < last)], last])
             distances, factors = condition.terms()
             values = (self.factors(x[:, None] + distances) @ self.values) @ factors
@@ -167,7 +175,7 @@ class Table:
 
 
 def _zeros(x: Array, y: Array, only_falling: bool = False) -> list[float]:
-    """Places where a broken line through points (n,) changes its sign."""
+    """Return the places where a broken line through points (n,) changes its sign."""
     is_above = y > 0
     changes = is_above[:-1] & ~is_above[1:] if only_falling else is_above[:-1] != is_above[1:]
     k = np.flatnonzero(changes)
@@ -175,7 +183,7 @@ def _zeros(x: Array, y: Array, only_falling: bool = False) -> list[float]:
 
 
 def refined(curve: Curve, root: Root) -> Root:
-    """A root of a `Table` on the curve itself, with its sampling error."""
+    """Refine a root from a `Table` on the curve itself, and give it its sampling error."""
     condition, x = root.condition, root.x
     spacing = float(
         np.interp(x, curve.states[1:] - np.diff(curve.states) / 2, np.diff(curve.states))
@@ -206,10 +214,13 @@ class Shifts(NamedTuple):
 
 
 def shifts_of(curve: Curve, root: Root, n_members: int, is_own: bool = False) -> Shifts:
-    """The shifts of a root under each member.
+    """Compute how each member moves a root, to first and second order.
 
     Noise and second order are taken along the path on which the root moves. They are then small if
     a member only moves a sharp transition, even by more than its width.
+
+    Args:
+        is_own: the members are those of the observable's committee, not of the potential's.
     """
     condition, slope = root.condition, root.slope
     middle, of_middle = condition.at(curve, root.x)
@@ -222,7 +233,8 @@ def shifts_of(curve: Curve, root: Root, n_members: int, is_own: bool = False) ->
             )
             for side in (-1, 1)
         )
-        of_first, of_second = 2 * _SHARE * slope, 2 * _SHARE**2 * slope
+        of_first = 2 * _SHARE * slope
+        of_second = 2 * _SHARE**2 * slope
         return (
             (2 * guess - high + low) / of_first,
             (of_low - of_high) / of_first,
@@ -245,17 +257,20 @@ def shifts_of(curve: Curve, root: Root, n_members: int, is_own: bool = False) ->
 
 
 def expected_acceptance(lower: Array, upper: Array) -> float:
-    """The share of exchanges that two states would accept, a measure of their overlap.
+    """Estimate the fraction of exchanges that two states would accept, a measure of their overlap.
 
-    The arguments (n,) and (m,) are their enthalpies, or minus their volumes. In equilibrium as many
-    exchanges are accepted against the order of these as along it.
+    In equilibrium, as many exchanges are accepted against the order of the enthalpies as along it.
+    So the acceptance is twice the fraction of pairs of frames in which `lower` exceeds `upper`.
+
+    Args:
+        lower, upper: (n,) and (m,) enthalpies, or minus the volumes, in the lower and upper state.
     """
     n_reversed = np.searchsorted(np.sort(upper), lower).sum()
     return min(1.0, 2 * float(n_reversed) / (len(lower) * len(upper)))
 
 
 def overlap_of(first: Array, second: Array) -> float:
-    """`expected_acceptance` for a quantity in two runs, whichever has the larger values.
+    """Return `expected_acceptance` for a quantity in two runs, whichever has the larger values.
 
     It is 1 for a quantity that has the same constant value in both.
     """
@@ -267,19 +282,21 @@ def overlap_of(first: Array, second: Array) -> float:
 def passes(
     order: Array, weights: Array, pool: FrameWeights, stuck: Iterable[int] = ()
 ) -> tuple[int, int] | None:
-    """How often runs and replicas went from low values of a quantity to high ones, and back.
+    """Count how often runs and replicas went from low values of a quantity to high ones, and back.
 
     A side begins at the typical deviation from the mean towards it: at 1.25 σ of a Gaussian, and in
     the middle of each of two phases, however rare one of them is.
 
     Args:
-        order: (n,) the quantity.
+        order: (n,) the quantity, an order parameter of the transition.
         weights: (n,) weights of the frames at the transition; their sum is 1.
+        pool: tells which frames belong to which run and replica.
         stuck: numbers of runs that stay in one phase. They reach both sides only by vibrations,
             which are not counted.
 
     Returns:
-        None if the replicas of an exchange are not known.
+        The numbers of passes upwards and downwards; None if the replicas of an exchange are not
+        known.
     """
     deviations = order - weights @ order
     sides = np.zeros(len(order), dtype=int)
@@ -302,10 +319,13 @@ def passes(
 
 
 def misfits(values: Array, pool: FrameWeights) -> Array:
-    """(runs,) standard errors between each run's average of a quantity (n,) and that of the pool.
+    """Compare each run's average of a quantity (n,) with the MBAR average at the run's state.
 
     A run that stays in a phase beyond the transition lacks frames that its neighbours predict at
     its state. States of a replica exchange get 0.
+
+    Returns:
+        (runs,) the absolute differences, in standard errors.
     """
     exchanged = {k for exchange in pool.exchanges for k in exchange.runs}
     values = values - values[0]
@@ -321,11 +341,14 @@ def misfits(values: Array, pool: FrameWeights) -> Array:
 
 
 def exchange_drift(order: Array, weights: Array, pool: FrameWeights) -> float:
-    """Change of a weighted average from the start of replica exchanges to their end, in errors.
+    """Return the drift of an average over the length of replica exchanges, in standard errors.
 
     Replicas that all began in one phase agree with each other while they relax.
+
+    The arguments are those of `passes`.
     """
-    values, series = weights * (order - weights @ order), []
+    values = weights * (order - weights @ order)
+    series = []
     for runs, exchange in pool.sources():
         if exchange is not None:
             for run in runs:

@@ -19,7 +19,7 @@ _FEWEST_SETS, _MOST_SETS = 500, 20_000  # limits on the number of sets that are 
 # Two structures count as the same if the members' spread of their energy difference is smaller than
 # this part of the spread of their energies.
 _SAME = 0.01
-_LEAST_LEFT = 5  # degrees of freedom that must remain after offsets were fitted
+_LEAST_DEGREES_OF_FREEDOM = 5  # degrees of freedom that must remain after offsets were fitted
 LEAST_OFFSET_EV = 1e-3  # per atom; smaller offsets are not reported
 _FAR = 3.0  # standard deviations beyond which an offset is not explained by errors of the committee
 _TAILS = ((1 - 0.95) / 2, 1 - (1 - 0.95) / 2)  # quantiles of a 95 % interval
@@ -46,7 +46,7 @@ class Score:
 
 
 def same_composition(composition: ArrayLike) -> NDArray[np.int64]:
-    """(m, 2) indices of pairs with equal rows in ``composition`` (n, …).
+    """Return the indices (m, 2) of pairs of structures with equal rows in ``composition`` (n, …).
 
     The pairs form a chain through all structures of a composition. Its order is random, because
     successive frames of a run are nearly the same.
@@ -58,12 +58,13 @@ def same_composition(composition: ArrayLike) -> NDArray[np.int64]:
 
 
 def _likeliest_square(z: Array, freedoms: Iterable[float]) -> float:
-    """Likeliest c, if the numbers z (n,) are √c times numbers from Student's distribution.
+    """Return the likeliest c, if z (n,) are √c times numbers from Student's distribution.
 
     The likeliest of some degrees of freedom is taken. The mean of z² would be a poor estimate:
     below five degrees of freedom, it has no finite variance.
     """
-    best, squares = (-np.inf, 0.0), z**2
+    best = (-np.inf, 0.0)
+    squares = z**2
     for freedom in freedoms:
         c = float(np.mean(squares)) + 1e-300
         for _ in range(60):
@@ -85,7 +86,7 @@ def alpha_squared(
     *,
     fitted: bool = False,
 ) -> float:
-    """Square of the factor α that makes the spread of a committee as large as its errors.
+    """Estimate α², where the factor α makes the spread of a committee as large as its errors.
 
     Members and truth are taken to scatter about a common centre, the truth α times as much. The
     error (y − ȳ)/s is then √(α² + 1/K) times a number from Student's distribution with K − 1
@@ -135,7 +136,7 @@ def alpha_squared(
 
 
 def alpha_error(alpha: float, member_energies_eV: Array, *, fitted: bool = False) -> float:
-    """Standard error of an α from `alpha_squared` with these members.
+    """Estimate the standard error of an α that `alpha_squared` found from these energies (n, K).
 
     The errors of structures have the same correlations ρ as the deviations of the members. So n
     structures hold m = n²/Σ ρ² independent errors, and the relative variance of α² + 1/K is
@@ -144,13 +145,13 @@ def alpha_error(alpha: float, member_energies_eV: Array, *, fitted: bool = False
     """
     k = member_energies_eV.shape[1]
     parts = (k + 2) / (k - 1) + (4 / 3 if fitted else 0.0)
-    relative = math.sqrt(2 / _independent(member_energies_eV) * parts)
+    relative = math.sqrt(2 / _count_independent_errors(member_energies_eV) * parts)
     of_square = relative * (alpha**2 + (0.0 if fitted else 1 / k))
     return of_square / max(2 * alpha, math.sqrt(of_square), 1e-300)
 
 
-def _independent(members: Array) -> float:
-    """Number m of independent errors in `alpha_error`, corrected for chance correlations."""
+def _count_independent_errors(members: Array) -> float:
+    """Return the number m of independent errors in `alpha_error`, without chance correlations."""
     n, k = members.shape
     deviations = members - members.mean(axis=1, keepdims=True)
     deviations /= np.maximum(np.linalg.norm(deviations, axis=1, keepdims=True), 1e-300)
@@ -176,11 +177,12 @@ class Offsets:
 
 
 def offset_solver(counts: Array) -> tuple[Array, Array, NDArray[np.bool_]]:
-    """Least squares for an energy of each element, from the numbers of atoms (n, S).
+    """Set up the least-squares fit of one energy per element, from numbers of atoms (n, S).
 
     Returns:
-        The shares of the elements (n, S); the matrix (S, n) that turns energies per atom into those
-        of the elements; and (n,) whether a structure does more than fix one of these.
+        The fractions (n, S) of the S elements in the n structures; the matrix (S, n) that turns
+        energies per atom into energies of the elements; and a mask (n,) that is False for
+        structures which the fit reproduces exactly, so that they show no error.
     """
     per_atom = counts / counts.sum(axis=1, keepdims=True)
     inverse = np.linalg.pinv(per_atom, rcond=1e-8)
@@ -206,9 +208,10 @@ def element_offsets(
     """
     counts = finite("composition", composition, "structures", "elements")
     members = finite("member_energies_eV", member_energies_eV, len(counts), "members")
-    y, mean = finite("reference_eV", reference_eV, len(counts)), members.mean(axis=1)
+    y = finite("reference_eV", reference_eV, len(counts))
+    mean = members.mean(axis=1)
     per_atom, inverse, kept = offset_solver(counts)
-    if kept.sum() < np.linalg.matrix_rank(per_atom[kept], 1e-8) + _LEAST_LEFT:
+    if kept.sum() < np.linalg.matrix_rank(per_atom[kept], 1e-8) + _LEAST_DEGREES_OF_FREEDOM:
         return None
     of_reference, *of_members = (
         inverse @ (x / counts.sum(axis=1)) for x in (y - mean, *(members.T - mean))
@@ -224,13 +227,17 @@ def element_offsets(
 
 
 def rescaled(member_energies_eV: Array, alpha: float) -> Array:
-    """Energies (…, K) of the members with their deviations from the mean multiplied by α."""
+    """Return the energies (…, K) with the members' deviations from their mean multiplied by α."""
     mean = member_energies_eV.mean(axis=-1, keepdims=True)
     return mean + alpha * (member_energies_eV - mean)
 
 
 def split_by_group(n: int, groups: Sequence[str]) -> list[tuple[str, NDArray[np.bool_]]]:
-    """Names of the groups, and masks (n,) of their structures. The first group, "all", has all."""
+    """Return the name of each group of n structures, with a mask (n,) of its structures.
+
+    The first group is "all", with every structure. `groups` names the group of each structure, or
+    is empty.
+    """
     labels = np.asarray(groups, dtype=object)
     return [("all", np.ones(n, bool)), *((str(g), labels == g) for g in dict.fromkeys(groups))]
 
@@ -242,7 +249,7 @@ def scores(
     groups: Sequence[str],
     force_squares: Array | None = None,
 ) -> list[Score]:
-    """One `Score` for all structures ("all") and one per group, in order of first appearance.
+    """Return a `Score` for all structures ("all"), and one per group in order of first appearance.
 
     Args:
         reference_eV: (n,) reference energies.
@@ -272,7 +279,10 @@ def scores(
                 1e3 * float(np.sqrt(np.mean(spread[chosen] ** 2))),
                 rms,
                 # δ√q = δq/(2√q) for q = ⟨z²⟩; z² of a Gaussian z has the relative variance 2
-                0.5 * rms * max(scatter, np.sqrt(2.0)) / np.sqrt(_independent(members[chosen])),
+                0.5
+                * rms
+                * max(scatter, np.sqrt(2.0))
+                / np.sqrt(_count_independent_errors(members[chosen])),
             )
         )
     return table
@@ -281,7 +291,10 @@ def scores(
 def report(
     before: Sequence[Score], after: Sequence[Score], alpha: float, error: float | None = None
 ) -> str:
-    """Table of RMSE, spread and rms z-score of each group, before and after scaling by α."""
+    """Format a table of RMSE, spread and rms z-score of each group, before and after scaling by α.
+
+    `error` is the standard error of `alpha`, if it is known.
+    """
     width = max(5, *(len(s.group) for s in before))
     value = f"{alpha:.4g}" + ("" if error is None else f" ± {error:.2g}")
     lines = [
@@ -351,8 +364,11 @@ def reliability(
     from scipy.special import chdtri, stdtrit
 
     y = finite("reference", reference, "structures")
-    centre, s = finite("mean", mean, len(y)), finite("spread", spread, len(y))
-    n, K, n_groups = len(y), n_members, len(y if groups is None else groups)
+    centre = finite("mean", mean, len(y))
+    s = finite("spread", spread, len(y))
+    n = len(y)
+    K = n_members
+    n_groups = len(y if groups is None else groups)
     if n < 2 or K < 4 or n_groups != n:
         raise QuorumError(
             f"reliability: got {n} structures, {n_groups} groups and {K} members, expected at "
@@ -386,7 +402,11 @@ def reliability(
 
 
 def group_table(result: Reliability) -> str:
-    """Table with rms z of each group, its interval, and the part of errors outside their own."""
+    """Format a table of each group's rms z, its 95 % interval and its fraction of outliers.
+
+    An outlier is a structure whose error is outside its predicted 95 % interval. A last line says
+    whether the spread is over- or underconfident.
+    """
     width = max(5, *(len(group.name) for group in result.groups))
     lines = [
         f"# rms z: errors over what the spread of {result.n_members} members predicts, 1 where it "
@@ -413,7 +433,7 @@ def group_table(result: Reliability) -> str:
 
 @lru_cache(maxsize=256)  # many groups have one size
 def mean_squares(n: int, freedom: int) -> Array:
-    """Many means of n squared numbers from Student's distribution, to find their quantiles.
+    """Draw many means of n squared numbers from Student's distribution, to find their quantiles.
 
     These have no closed form. The seed is fixed.
     """
@@ -476,7 +496,8 @@ def frames_to_label(
         # a disagreement that is the same in all frames does not count
         error_eV = float(np.sqrt(((X - X.mean(axis=0)) ** 2).sum() / (n_frames * (K - 1))))
     labels = np.arange(n_frames) if alike is None else np.asarray(alike)
-    rows, remaining = np.empty(n_wanted, dtype=np.intp), np.ones(n_wanted + 1)
+    rows = np.empty(n_wanted, dtype=np.intp)
+    remaining = np.ones(n_wanted + 1)
     others = free.copy()  # free frames whose number in `alike` has not had its turn
     for k in range(n_wanted):
         if not others.any():

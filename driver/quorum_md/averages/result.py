@@ -42,21 +42,28 @@ _SHARED = "some terms are from the same frames: their sampling errors are added 
 
 
 def is_bound(model_error: Any) -> Any:
-    """(…) True where sampling noise hides a model error, so that only its bound is known."""
+    """Return True (…) where sampling noise hides a model error, so that only its bound is known."""
     return np.equal(model_error, 0)
 
 
 def added_model_errors(own: Any, of_potential: Any, bound: Any) -> Any:
-    """(…) the model error of an observable that has its own committee, beside the potential's.
+    """Add in squares the model errors (…) from two committees, of an observable and a potential.
 
-    It is 0 where noise hides the potential's part, and the `bound` of this is the larger part.
+    Args:
+        own: model error due to the committee of the observable.
+        of_potential: model error due to the committee of the potential; 0 if noise hides it.
+        bound: upper bound of `of_potential`.
+
+    Returns:
+        (…) the total. It is 0, for unresolved, where `of_potential` is hidden and its bound exceeds
+        `own`.
     """
     is_hidden = is_bound(of_potential) & (own < bound)
     return np.where(is_hidden, 0.0, np.hypot(own, np.nan_to_num(of_potential)))[()]
 
 
 def error_or_bound(model_error: Any, bound: Any) -> Any:
-    """(…) the model error, or its upper bound where sampling noise hides it."""
+    """Return the model error (…), or its upper bound where sampling noise hides it."""
     return np.where(is_bound(model_error), bound, model_error)[()]
 
 
@@ -128,7 +135,7 @@ class Result(WithReasons):
         return n_members if n_members > 1 else 0
 
     def numbers(self) -> dict[str, Any]:
-        """The keys that every result has in JSON. Those of the members are None without any."""
+        """Return the JSON entries of every result; without a committee, the members' are None."""
         of_members = {
             "model_error": self.model_error,
             "model_error_bound": np.where(is_bound(self.model_error), self.model_error_bound, None),
@@ -147,13 +154,16 @@ class Result(WithReasons):
         }
 
     def with_errors(self) -> str:
-        """A single number as "3.52 ± 0.04 (sampling) ± 0.11 (model) eV"."""
+        """Format a single number as "3.52 ± 0.04 (sampling) ± 0.11 (model) eV"."""
         numbers = self.mean, self.sampling_error, self.model_error, self.model_error_bound
         mean, sampling, model = rounded(*map(float, numbers))
         return join_errors(mean, sampling, model if self.committee_size else "", self.unit)
 
     def plot(self, filename: PathLike | None = None) -> Figure:
-        """Draw it with both errors. A notebook displays the figure; `filename` gets a copy."""
+        """Draw the result with both errors, and save the figure if a `filename` is given.
+
+        A notebook displays the returned figure.
+        """
         from ..figures.results import Point, draw_results
 
         kelvin = getattr(self, "kT_eV", 0.0) / BOLTZMANN_EV_K
@@ -177,8 +187,9 @@ class Result(WithReasons):
         return f"{self.with_errors()}, {self.verdict}"
 
     def part(self, name: str | int) -> Result:
-        """One of several numbers, by its name ("Mo-Ta, shell 1") or by its place, from 0."""
-        names, size = self.origin.parts, np.size(self.mean)
+        """Select one of several numbers, by its name ("Mo-Ta, shell 1") or by its index, from 0."""
+        names = self.origin.parts
+        size = np.size(self.mean)
         where = self.origin.name or "result"
         if not np.ndim(self.mean):
             raise QuorumError(f"{where}: is a single number, without a part {name!r}")
@@ -196,14 +207,14 @@ class Result(WithReasons):
             for key, term in whole.terms.items()
         }
         numbers = np.asarray(whole.mean)[index], whole.members[index]
-        return _combined(*numbers, terms, origin, [whole])
+        return _make_combined(*numbers, terms, origin, [whole])
 
     def apply(self, function: Callable[[Array], Array], unit: str = "") -> Result:
-        """The result of a function that acts on each number alone, such as `numpy.exp`."""
+        """Apply an elementwise function, such as `numpy.exp`; the new result has the `unit`."""
         return _applied(function, [self], unit)
 
     def with_unit(self, unit: str) -> Result:
-        """The same numbers under the name of another unit; "" may be added to any unit."""
+        """Relabel the unit without converting the numbers; "" may be added to any unit."""
         return self.apply(np.positive, unit)
 
     def __add__(self, other: Any) -> Result:
@@ -268,9 +279,12 @@ def from_members(
     reason_details: list[Reason],
     origin: Origin,
 ) -> PlainResult:
-    """Make a result whose model error follows from `members` (K, …).
+    """Make a result whose model error is the spread of the members without sampling noise.
 
-    `noise` (…) is the standard deviation over the members that sampling alone would give.
+    Args:
+        mean, sampling_error: (…) value for the mean of the members, and its standard error.
+        members: (K, …) value for each member.
+        noise: (…) standard deviation over the members that sampling alone would give.
     """
     n_members = max(len(members), 1)
     centred = np.broadcast_to(np.square(noise) * (1 - 1 / n_members), members.shape)
@@ -300,10 +314,11 @@ class _Combined(PlainResult):
 
 
 def _as_combined(result: Result) -> _Combined:
-    """A result with its terms. A measured result is its only term."""
+    """Return a result with its terms. A directly measured result is its own only term."""
     if isinstance(result, _Combined):
         return result
-    origin, mean = result.origin, np.asarray(result.mean, dtype=float)
+    origin = result.origin
+    mean = np.asarray(result.mean, dtype=float)
     if origin.own_committee or np.ndim(result.members) > mean.ndim + 1:
         raise QuorumError(
             f"{origin.name or 'result'}: its observable has a committee of its own, whose members "
@@ -322,13 +337,13 @@ def _as_combined(result: Result) -> _Combined:
 
 
 def renamed(result: Result, name: str, unit: str) -> Result:
-    """A result under another name, which its reasons then begin with, and another unit."""
+    """Return a result under another name and unit; its reasons then begin with that name."""
     named: Any = result
     return _as_combined(replace(named, origin=replace(result.origin, name=name, unit=unit)))
 
 
 def notes_of(result: Result) -> list[str]:
-    """Remarks on how the errors of a combined result were found."""
+    """Return remarks on how the errors of a combined result were found."""
     return _as_combined(result).notes
 
 
@@ -337,7 +352,7 @@ def _unit_of(operand: Any) -> str:
 
 
 def _sum(function: Callable[[Any, Any], Any], first: Any, second: Any) -> Result:
-    """A sum or difference. A term without a unit takes that of the other."""
+    """Add or subtract two operands. An operand without a unit takes the unit of the other."""
     units = [_unit_of(first), _unit_of(second)]
     if all(units) and not same_unit(*units):
         names = [x.origin.name or "a term" for x in (first, second)]
@@ -349,7 +364,7 @@ def _sum(function: Callable[[Any, Any], Any], first: Any, second: Any) -> Result
 
 
 def _product(first: Any, second: Any, exponent: int) -> Result:
-    """A product (`exponent` 1) or a quotient (−1)."""
+    """Return a product (`exponent` 1) or a quotient (−1)."""
     unit = unit_product((_unit_of(first), 1), (_unit_of(second), exponent))
     return _applied(np.multiply if exponent == 1 else np.divide, [first, second], unit)
 
@@ -381,7 +396,8 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
         return np.asarray(function(*values))
 
     with np.errstate(all="ignore"):
-        mean, members = function(*means), function(*map(of_members, operands))
+        mean = function(*means)
+        members = function(*map(of_members, operands))
         terms = {
             key: _Term(
                 moved(key, 0), moved(key, 1), np.broadcast_to(term.errors, (*shape, 2)), term.runs
@@ -394,12 +410,13 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
             "the formula is not finite for the mean, for a member, or within one sampling error; "
             "look for a division by 0, or a root or logarithm of a negative number"
         )
-    return _combined(np.asarray(mean), members, terms, origin, results)
+    return _make_combined(np.asarray(mean), members, terms, origin, results)
 
 
 def _common_origin(results: Sequence[_Combined], unit: str) -> Origin:
-    """The origin of a function of results; raises `QuorumError` if they do not go together."""
-    first, last = results[0], results[-1]
+    """Return the origin of a function of results; raise `QuorumError` if they do not match."""
+    first = results[0]
+    last = results[-1]
     check_same_committee(first.origin, last.origin, (first.committee_size, last.committee_size))
     arrays = [x for x in results if np.ndim(x.mean)]
     if len(arrays) == 2 and not same_axes(*arrays):
@@ -414,6 +431,7 @@ def _common_origin(results: Sequence[_Combined], unit: str) -> Origin:
 
 
 def same_axes(first: Result, second: Result) -> bool:
+    """Return whether two results have one shape, and the same units and values on each axis."""
     if np.shape(first.mean) != np.shape(second.mean):
         return False
     for ours, theirs in zip(first.origin.axes, second.origin.axes, strict=False):
@@ -423,7 +441,7 @@ def same_axes(first: Result, second: Result) -> bool:
     return True
 
 
-def _combined(
+def _make_combined(
     mean: Array,
     members: Array,
     terms: Mapping[Hashable, _Term],
@@ -432,7 +450,9 @@ def _combined(
 ) -> _Combined:
     """Give a function of results its errors and its verdict."""
     sampling2, noise2 = np.zeros(mean.shape), np.zeros(mean.shape)
-    groups = _sharing_frames([term for term in terms.values() if np.any(term.up != term.down)])
+    groups = _group_by_shared_runs(
+        [term for term in terms.values() if np.any(term.up != term.down)]
+    )
     for group in groups:
         effects = [np.abs(term.up - term.down)[..., None] / 2 * term.errors for term in group]
         changes, noises = np.moveaxis(np.array(effects), -1, 0)
@@ -462,12 +482,16 @@ def _combined(
     return _Combined(**vars(result), terms=terms, notes=notes)
 
 
-def _sharing_frames(terms: Sequence[_Term]) -> list[list[_Term]]:
+def _group_by_shared_runs(terms: Sequence[_Term]) -> list[list[_Term]]:
     """Sort terms into groups that have no run in common."""
     groups: list[list[_Term]] = []
     for term in terms:
-        near = [any(term.runs & other.runs for other in group) for group in groups]
-        joined = [other for group, x in zip(groups, near, strict=True) if x for other in group]
-        groups = [group for group, x in zip(groups, near, strict=True) if not x]
-        groups.append([*joined, term])
+        joined: list[_Term] = []
+        separate: list[list[_Term]] = []
+        for group in groups:
+            if any(term.runs & other.runs for other in group):
+                joined += group
+            else:
+                separate.append(group)
+        groups = [*separate, [*joined, term]]
     return groups

@@ -36,10 +36,12 @@ class Tabulated(Protocol):
 
 
 def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[str, str, str]:
-    """Mean, sampling error and model error as text, with two digits of the smaller error.
+    """Format a mean, its sampling error and its model error, to two digits of the smaller error.
 
-    A model error of NaN, which is unknown, is "–". One of 0 is "< noise" if `noise`, its upper
-    bound, is not 0.
+    Args:
+        model: the model error. NaN, for unknown, gives "–".
+        noise: upper bound of the model error. If it is positive and `model` is 0, the model error
+            is written as "< " and this bound.
     """
     resolved = not model <= 0 < noise
     model = model if resolved else noise
@@ -58,11 +60,16 @@ def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[s
 
 
 def join_errors(mean: str, sampling: str, model: str, unit: str) -> str:
-    """Return the texts of `rounded` as one; `model` is "" without a committee."""
+    """Join the texts of `rounded`, as in "3.52 ± 0.04 (sampling) ± 0.11 (model) eV".
+
+    `model` is "" without a committee.
+    """
     text = f"{mean} ± {sampling} (sampling)"
     if model.startswith("<"):
         return f"{text} {unit}".rstrip() + f", model error {model}"
-    return f"{text} ± {model} (model) {unit}".rstrip() if model else f"{text} {unit}".rstrip()
+    if model:
+        return f"{text} ± {model} (model) {unit}".rstrip()
+    return f"{text} {unit}".rstrip()
 
 
 def format_numbers(
@@ -79,7 +86,7 @@ def format_numbers(
 
 
 def format_rows(result: Tabulated, factor: float = 1.0) -> list[list[str]]:
-    """Return `format_numbers` of a result, which is multiplied by a factor."""
+    """Return the rounded mean and both errors of each number of a result, times `factor`."""
     numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
     return format_numbers(*(factor * np.asarray(x) for x in numbers))
 
@@ -102,7 +109,7 @@ def list_rows(result: Tabulated) -> list[str]:
 
 
 def format_html(head: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequence[str]) -> str:
-    """Return a table for a notebook, and notes below it."""
+    """Return an HTML table with the column titles `head`, followed by a paragraph for each note."""
     lines = ["".join(f"<th>{escape(cell)}</th>" for cell in head)]
     lines += ["".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows]
     table = "".join(f"<tr>{line}</tr>" for line in lines)

@@ -51,7 +51,7 @@ from .verdict import (
 )
 
 _OWN_SHARE = 1e-3  # least difference between members' own observables, over their fluctuation
-_MINOR_SHIFT = 0.5  # of the model error, for the most that reweighting can move the members by
+_MINOR_SHIFT = 0.5  # reweighting is minor if it moves members by less than this times their spread
 RUN_FAR_MEMBERS = "run {members} alone in this state, and add each such run with --pool"
 OF_DRIFT = Detail("most of the sampling error allows for a possible drift; run longer to lower it")
 
@@ -145,7 +145,7 @@ def reweight(
     own_runs: tuple[int, ...] = (),
     liquid_volumes: Array | None = None,
 ) -> Reweighted:
-    """Average of an observable with its sampling error, its model error and a verdict.
+    """Average an observable, and give it a sampling error, a model error and a verdict.
 
     Args:
         observable: (n,) or (n, …); with `committee`, (n, K) or (n, K, …).
@@ -185,19 +185,21 @@ def reweight(
         size = harmonic_size(run, n_atoms, liquid_volumes)
         overlaps = replace(overlaps, harmonic_size=size, thermal_share=share)
     if committee == "paired":
-        source, shape = with_mean(values), values.shape[2:]
+        source = with_mean(values)
+        shape = values.shape[2:]
     else:
-        source, shape = values.reshape(len(values), -1), values.shape[1:]
+        source = values.reshape(len(values), -1)
+        shape = values.shape[1:]
 
     method = "cumulant" if method == "auto" and run.is_linear else method
     is_bulk = (n_atoms or 0) >= FEWEST_ATOMS
-    is_energy = is_bulk and committee == "paired" and _holds_energies(source, run)
+    is_energy = is_bulk and committee == "paired" and _follows_member_energies(source, run)
     of_mean = values.mean(axis=1) if committee else values
     relaxations = relaxations_of_runs(of_mean.reshape(len(values), -1), run)
 
     def average(method: str) -> Reweighted:
         if committee == "independent":
-            return _independent(values, run, overlaps, method, order, relaxations)
+            return _average_independent_committee(values, run, overlaps, method, order, relaxations)
         result = estimate(
             source, run, method=method, order=order, about_mean=is_energy or run.is_linear
         )
@@ -218,10 +220,15 @@ def reweight(
 def add_distances(
     result: Reweighted, run: CommitteeRun, n_atoms: int | None, names: Sequence[str] = ()
 ) -> Reweighted:
-    """Give an average the distances of its members, and a reason that names those too far away.
+    """Add the members' distances ε to an average, and a reason that names those too far away.
 
-    The limit concerns neither a sound direct reweighting, nor a linear response, nor a few atoms,
-    whose higher orders the run resolves, nor a spread that hardly rests on reweighting.
+    No reason is added for direct reweighting with enough samples, for members that are a linear
+    response, for a few atoms, whose higher orders the run resolves, or for a spread that hardly
+    rests on reweighting.
+
+    Args:
+        n_atoms: number of atoms; with None, the result is returned unchanged.
+        names: names of the members, for the reason.
     """
     if not n_atoms or run.n_members < 2:
         return result
@@ -236,14 +243,16 @@ def add_distances(
 
 
 def is_exact(result: Reweighted) -> bool:
-    """True for direct reweighting that leaves enough effective samples."""
+    """Return whether a result is from direct reweighting that leaves enough effective samples."""
     return result.method == "direct" and Kind.FEW_EFFECTIVE_SAMPLES not in result.reason_kinds
 
 
 def is_spread_static(result: Reweighted) -> bool:
-    """True if the members' own values, such as their energies, differ by far more than σ_a σ_h.
+    """Return whether the model error is mainly due to the members' own values, not to reweighting.
 
-    Reweighting moves an average by about that much at most.
+    Reweighting moves an average by at most about σ_a σ_h, the product of the standard deviations of
+    the observable and of h. Own values, such as the members' energies, may differ by far more. It
+    is False unless the method is the cumulant expansion.
     """
     variance = np.mean(np.square(result.sampling_error)) * result.independent_frames
     shift2 = variance * np.mean(result.sigma_h**2)
@@ -251,8 +260,8 @@ def is_spread_static(result: Reweighted) -> bool:
     return bool(is_large and result.method == "cumulant")
 
 
-def _holds_energies(values: Array, run: CommitteeRun) -> bool:
-    """True if the members' observables (n, K + 1, m) differ as their energies do."""
+def _follows_member_energies(values: Array, run: CommitteeRun) -> bool:
+    """Return whether the members' observables (n, K + 1, m) differ as their energies do."""
     rows = slice(None, None, block_length(run.n_frames))
     own, h = (x[:, :-1] - x[:, -1:] for x in (values[rows], run.reduced(rows)[..., None]))
     own, h = ((x - x.mean(axis=0)).reshape(-1, x.shape[-1]) for x in (own, h))
@@ -260,7 +269,7 @@ def _holds_energies(values: Array, run: CommitteeRun) -> bool:
 
 
 def by_method(method: str, average: Callable[[str], Reweighted]) -> Reweighted:
-    """Call `average` with a method; "auto" chooses one as described in `reweight`."""
+    """Return `average(method)`; for "auto", choose the method as described in `reweight`."""
     first = average("direct" if method == "auto" else method)
     if method != "auto" or first.verdict == "ok":
         return first
@@ -293,16 +302,18 @@ def summarise(
     inefficiency: float = 1.0,
     relaxations: float = np.inf,
 ) -> Reweighted:
-    """Make the errors and the verdict of an estimate, in the shape of the observable.
+    """Turn the averages under all members into a result with both errors and a verdict.
 
     Args:
+        overlap: how well the frames of the run cover each member.
+        method, order: the options with which `result` was estimated.
         shape: shape of the observable in a frame.
         least_error2: least squared error that independent frames can have, if more is known about
-            it than `_with_rare_frames` assumes.
+            it than `_allow_for_rare_frames` assumes.
         inefficiency, relaxations: as in `Evidence`, of another average on which this one depends.
     """
     correlation = float(_ratio(result.sampling_reference.sum(), result.uncorrelated.sum()))
-    result = _with_rare_frames(result, overlap, least_error2)
+    result = _allow_for_rare_frames(result, overlap, least_error2)
     first2 = (result.first**2).mean(axis=0)
     is_judged = _select_judged(overlap, method)
     sigma_h = np.where(is_judged, overlap.sigma_h, 0.0)
@@ -314,7 +325,8 @@ def summarise(
     sizes, noises = (np.sqrt(x.mean(axis=1)) for x in (higher2, of_higher.mean(axis=1)))
     of_each = _ratio(n_frames * result.sampling_reference, result.variance)
     inefficiency = max(1.0, correlation, inefficiency)
-    squared_error, error_variance = result.sampling_reference.sum(), result.error_variance.sum()
+    squared_error = result.sampling_reference.sum()
+    error_variance = result.error_variance.sum()
     slow = (
         float((result.sampling_reference**2).sum() / error_variance) if error_variance else np.inf
     )
@@ -405,9 +417,10 @@ def _estimate_drift(trend: Array, n_independent: float) -> tuple[float, float]:
 
 
 def _select_judged(overlap: Overlap, method: str) -> NDArray[np.bool_]:
-    """(K,) True for the members on whose reweighting the result rests.
+    """Return a mask (K,) of the members whose reweighting the verdict must judge.
 
-    If the mean is reweighted too, and `judge_average` does not judge it, all members vouch for it.
+    Members with runs of their own are left out, unless the mean is reweighted too and
+    `judge_average` does not judge it. The overlap of all members then stands for that of the mean.
     """
     has_sound_mean = overlap.is_driven_by_mean or (method == "cumulant" and overlap.harmonic_size)
     return ~np.isin(range(len(overlap.sigma_h)), overlap.own_runs if has_sound_mean else ())
@@ -426,7 +439,7 @@ def _has_only_constant_gaps(result: MemberAverages, overlap: Overlap) -> bool:
 
 
 def _heaviest(shares: Array, weights: Array) -> Heaviest:
-    """The heaviest frame over all components, weighted by their squared errors (m,)."""
+    """Average the heaviest frame's share over the components, weighted by squared errors (m,)."""
     share, place = shares
     total = float(weights.sum())
     if not total or not len(share):
@@ -435,7 +448,7 @@ def _heaviest(shares: Array, weights: Array) -> Heaviest:
 
 
 def unresolved(model_error: Any, noise: Any) -> list[str]:
-    """A note if sampling noise hides the model error of all components."""
+    """Return a note if sampling noise hides the model error of all components, else no notes."""
     if np.any(model_error) or not np.any(noise):
         return []
     size = np.sqrt(np.mean(np.square(noise)))
@@ -443,7 +456,7 @@ def unresolved(model_error: Any, noise: Any) -> list[str]:
     return [Detail(text)]
 
 
-def _with_rare_frames(
+def _allow_for_rare_frames(
     result: MemberAverages, overlap: Overlap, least_error2: float | Array | None
 ) -> MemberAverages:
     """Raise sampling errors to what the distribution of the frames' weights implies.
@@ -468,21 +481,22 @@ def _with_rare_frames(
 
 
 def _ratio(above: Any, below: Any) -> Array:
-    """above/below, and 0 where `below` is 0."""
+    """Return above/below, and 0 where `below` is not positive."""
     return np.where(below > 0, above / np.where(below > 0, below, 1.0), 0.0)
 
 
-def _independent(
+def _average_independent_committee(
     values: Array, run: CommitteeRun, overlap: Overlap, method: str, order: int, relaxations: float
 ) -> Reweighted:
-    """Average of an observable that has a committee of its own. The variances of both add.
+    """Average an observable that has a committee of its own. The variances of both committees add.
 
     It is taken over all pairs of members, as in doi:10.1063/5.0036522, equations 26–28. The
     variances there are smaller by a factor of 1 − 1/K for each committee, which treats the pairs
     as independent.
     """
     n_frames, n_a, *shape = values.shape
-    n_V, grid = run.n_members, (n_a, -1)
+    n_V = run.n_members
+    grid = (n_a, -1)
     if n_a < 2:
         raise QuorumError("observable: got 1 member, expected at least 2; leave out committee=")
 
@@ -498,7 +512,8 @@ def _independent(
         for part in spread(every.values[:-1], every.sampling_centred)
     )
     if n_V == 1:  # one potential has no spread: only that of the observables remains
-        noise_V, whole_V = np.zeros_like(noise_V), np.zeros_like(whole_V)
+        noise_V = np.zeros_like(noise_V)
+        whole_V = np.zeros_like(whole_V)
     noise_a = averages(values - mean[:, None]).sampling_reference
     noise_a = noise_a.reshape(grid).sum(axis=0) / (n_a - 1)
     whole_a = every.reference.reshape(grid).var(axis=0, ddof=1)
@@ -508,7 +523,8 @@ def _independent(
         return np.sqrt(error_a + error_V).reshape(shape)[()]
 
     model_V = without_noise(whole_V, noise_V, n_V) if n_V > 1 else whole_V
-    own, bound = without_noise(whole_a, noise_a, n_a), upper_bound(whole_V**0.5, noise_V**0.5, n_V)
+    own = without_noise(whole_a, noise_a, n_a)
+    bound = upper_bound(whole_V**0.5, noise_V**0.5, n_V)
     model = added_model_errors(own**0.5, model_V**0.5, bound).reshape(shape)[()]
     noise = combine(noise_a, noise_V)
     return replace(
@@ -533,7 +549,7 @@ def function_of_average(
     committee: str | None = None,
     **options: Any,
 ) -> tuple[Reweighted, Array]:
-    """Function f(⟨a⟩) of the average of an observable, with its errors.
+    """Compute a function f(⟨a⟩) of the average of an observable, with its errors.
 
     Errors are those of f to first order. The values of the members are exactly f of their averages;
     for an independent committee, which has many pairs, they are of first order too.
@@ -560,10 +576,14 @@ def function_of_average(
             ) from error
         return finite("function", value, "…")
 
-    values, several = np.asarray(observable, dtype=float), committee == "independent"
-    given = (values.mean(axis=1), None) if several else (values, committee)
-    average = reweight(given[0], member_energies_eV, committee=given[1], **options)
-    point, steps = np.asarray(average.mean), np.asarray(average.statistical_error)
+    values = np.asarray(observable, dtype=float)
+    several = committee == "independent"
+    if several:
+        average = reweight(values.mean(axis=1), member_energies_eV, committee=None, **options)
+    else:
+        average = reweight(values, member_energies_eV, committee=committee, **options)
+    point = np.asarray(average.mean)
+    steps = np.asarray(average.statistical_error)
     value = f(point)
     linear = np.zeros((*values.shape[: values.ndim - point.ndim], *value.shape)) + value
     for index in np.ndindex(point.shape):

@@ -31,12 +31,16 @@ _CHUNK = 128  # series worked on at a time, which fit into the cache
 
 
 def block_length(n_frames: int, max_blocks: int = MAX_BLOCKS) -> int:
-    """Frames per block that make at most about `max_blocks` blocks."""
+    """Return the frames per block that divide `n_frames` into at most `max_blocks` blocks."""
     return max(1, -(-n_frames // max_blocks))
 
 
 def block_means(series: Array, length: int) -> Array:
-    """Means over consecutive blocks, (n, …) -> (n // length, …), without an unfinished last one."""
+    """Average a series (n, …) over consecutive blocks of `length` frames.
+
+    Returns:
+        (n // length, …) the means. An unfinished last block is left out.
+    """
     if length == 1:
         return series
     n_blocks = len(series) // length
@@ -61,19 +65,20 @@ class Variance:
 
     @property
     def noise(self) -> Array:
-        """(…) squared error that is to be expected.
+        """(…) expected squared error, for subtracting sampling noise from a spread.
 
-        `value` is larger if slow relaxations are possible but unlikely; this leaves them out.
+        `value` also allows for slow relaxations that are possible but unlikely. Here they are left
+        out, unless they make more than half of `value`.
         """
         return np.where(self.slow > 0.5 * self.value, self.value, self.value - self.slow)
 
     def scaled(self, factor: float) -> Variance:
-        """Variance of √factor times the mean."""
+        """Return the variance of √factor times the mean."""
         return Variance(factor * self.value, factor * self.slow, factor**2 * self.error_variance)
 
 
 def variance_of_mean(series: ArrayLike) -> Array:
-    """Variance of the mean of a correlated series, from its power spectrum at frequency zero.
+    """Estimate the variance of the mean of a correlated series, from its spectrum at frequency 0.
 
     Near zero the spectrum is flat, or has the Lorentzian of one slow relaxation on top; Bayes'
     theorem weighs these cases. So volumes and energies may ring, and a slow part is seen that has
@@ -96,7 +101,7 @@ def variance_of_mean(series: ArrayLike) -> Array:
 
 
 def variance_of_sum(series: Array, *, independent: bool = False) -> Variance:
-    """Variance of the mean of Σ_r x_r(t), for R series with one spectrum and one true mean.
+    """Estimate the variance of the mean of Σ_r x_r(t), for R series of one spectrum and true mean.
 
     R independent series hold R times the information of one. The scatter of their means also shows
     changes that are slower than a run. If the series may depend on each other, the variance of
@@ -117,7 +122,7 @@ def variance_of_sum(series: Array, *, independent: bool = False) -> Variance:
 
 
 def _variance(values: Array) -> Variance:
-    """Variance of the mean of one of R series (n, R, …) with one spectrum and one true mean."""
+    """Estimate the variance of the mean of one of R series (n, R, …) of one spectrum and mean."""
     n_frames, n_series, *shape = values.shape
     if n_frames < 2:
         raise QuorumError(f"a series of {n_frames} frame(s) has no sampling error; give at least 2")
@@ -141,7 +146,10 @@ def _variance(values: Array) -> Variance:
         power = np.column_stack([between / 2, power])
     power *= bands.weights
     with np.errstate(invalid="ignore"):  # columns of unknown values are NaN
-        parts = [_at_zero(power[k : k + _CHUNK], bands) for k in range(0, len(power), _CHUNK)]
+        parts = [
+            _estimate_power_at_zero(power[k : k + _CHUNK], bands)
+            for k in range(0, len(power), _CHUNK)
+        ]
     return Variance(*(field.reshape(shape) for field in np.concatenate(parts, axis=1)))
 
 
@@ -169,7 +177,7 @@ class _Bands:
 
 @lru_cache(maxsize=64)
 def _bands(n_ordinates: int, n_series: int) -> _Bands:
-    """Bands for series with so many frequencies: of one frequency at first, then ever wider."""
+    """Divide `n_ordinates` frequencies into bands: single frequencies first, then ever wider."""
     from scipy.special import gammaln  # slow to import, and many commands do not need it
 
     edges = [0]
@@ -186,7 +194,8 @@ def _bands(n_ordinates: int, n_series: int) -> _Bands:
     weights = counts / (n_series * sizes)
     if n_series > 1:
         spectra = np.column_stack([1 + strengths, spectra])
-        counts, weights = np.append((n_series - 1) / 2, counts), np.append(1.0, weights)
+        counts = np.append((n_series - 1) / 2, counts)
+        weights = np.append(1.0, weights)
     ends = np.cumsum(counts)
     prior = np.full(len(widths), np.log(_SLOW / len(_STRENGTHS)))
     prior[0] = np.log(1 - _SLOW * len(octaves))
@@ -202,8 +211,8 @@ def _bands(n_ordinates: int, n_series: int) -> _Bands:
     )
 
 
-def _at_zero(power: Array, bands: _Bands) -> Array:
-    """The three fields of `Variance` (3, columns) from sums of weighted ordinates (columns, B).
+def _estimate_power_at_zero(power: Array, bands: _Bands) -> Array:
+    """Return the fields of `Variance` (3, columns) from sums of weighted ordinates (columns, B).
 
     The spectrum is c s up to the end of some band, and flat in stretches beyond. All shapes s, all
     ends and all stretches are averaged with their probabilities. m ordinates I with the expectation

@@ -31,8 +31,12 @@ DISAGREEMENT_CHANCE = 1e-2
 DRIFT = 2.75  # largest change of an average from the start of a run to its end, in standard errors
 _CHANCE_DRIFTS = 2.25, 3.25, 3.75  # see `allow_for_drift`
 MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contribute
-_HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
-_SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
+# If the noise of the members' differences is below this fraction of the sampling error, one frame
+# may dominate it.
+_HARMLESS_NOISE = 0.5
+_OUTLIER_SHARE = (
+    0.98  # a frame with this part of that noise is no chance event, however small the noise
+)
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
 _OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
 _MORE_DATA = "fit the committee to more data of this state"
@@ -96,39 +100,45 @@ class Evidence:
     shared_order: float | None = None
 
     def ratio(self, order: Order) -> float:
-        """Size of a higher order over that of the first."""
+        """Return the size of a higher order over that of the first; 0 if the first vanishes."""
         return order.size / self.first if self.first > 0 else 0.0
 
 
 def judge(e: Evidence) -> tuple[str, list[Reason]]:
-    """Verdict on an average, and the reasons against it."""
-    reweighting = expansion(e) if e.method == "cumulant" else _direct(e)
-    length, weights = _run_length(e), _weights(e)
-    one_frame = None if length or weights else _one_frame(e, reweighting is not None)
+    """Return the verdict on an average ("ok", "doubtful" or "invalid") and the reasons for it."""
+    reweighting = expansion(e) if e.method == "cumulant" else _judge_direct_reweighting(e)
+    length = _judge_run_length(e)
+    weights = _weights(e)
+    one_frame = None if length or weights else _judge_dominant_frame(e, reweighting is not None)
     gaps = _CONSTANT_GAPS if e.has_constant_gaps else None
     if one_frame:  # it may cause all other doubts
         return _verdict(one_frame.but(level=reweighting.level) if reweighting else one_frame, gaps)
-    return _verdict(_disagreement(e) or length or _drift(e), weights, reweighting, gaps)
+    return _verdict(_judge_disagreement(e) or length or _drift(e), weights, reweighting, gaps)
 
 
 def judge_free_energy(e: Evidence, order: int) -> tuple[str, list[Reason]]:
-    """Verdict on free energies of the members, and the reasons against it.
+    """Return the verdict on the free energies of the members, and the reasons for it.
 
     Args:
         e: evidence in units of kT. Here `first` is the spread of the free energies over the
             members, and `higher` has the largest term that the expansion leaves out.
+        order: order of the cumulant expansion.
     """
-    reweighting = _left_out(e, order) if e.method == "cumulant" else _direct(e, always=True)
-    return _verdict(_run_length(e), _weights(e), reweighting)
+    reweighting = (
+        _judge_omitted_order(e, order)
+        if e.method == "cumulant"
+        else _judge_direct_reweighting(e, always=True)
+    )
+    return _verdict(_judge_run_length(e), _weights(e), reweighting)
 
 
 def severity(verdict: str) -> int:
-    """Rank of a verdict: 0 for "ok", 1 for "doubtful", 2 for "invalid"."""
+    """Return the rank of a verdict: 0 for "ok", 1 for "doubtful", 2 for "invalid"."""
     return VERDICTS.index(verdict)
 
 
 def worst(*verdicts: str) -> str:
-    """The most severe of some verdicts."""
+    """Return the most severe of some verdicts."""
     return max(verdicts, key=severity)
 
 
@@ -138,10 +148,17 @@ def _verdict(*doubts: Reason | None) -> tuple[str, list[Reason]]:
 
 
 def allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple[float, float]:
-    """Return a factor on a sampling error that rests on few relaxations, and their number then.
+    """Widen a sampling error that rests on few slow relaxations, instead of doubting the run.
 
-    By chance, one in a hundred series seems to relax slowly. With many independent frames,
-    the error therefore grows in place of a doubt, until it has doubled.
+    By chance, one in a hundred series seems to relax slowly. If a run has many independent frames,
+    its error is therefore widened, by a factor of 2 at most.
+
+    Args:
+        independent: number of independent frames.
+        relaxations: number of slow relaxation times in the run.
+
+    Returns:
+        The factor on the sampling error, and the number of relaxations that the verdict is to use.
     """
     is_few = INDEPENDENT_INVALID <= relaxations < INDEPENDENT_DOUBTFUL
     if not is_few or independent < EFFECTIVE_DOUBTFUL:
@@ -150,10 +167,18 @@ def allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple[
 
 
 def allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
-    """Return the part of a drift's bias that counts as sampling error, and the drift left to judge.
+    """Count a drift that may be due to chance as sampling error, instead of doubting the run.
 
-    By chance, one in a hundred and fifty series drifts beyond `DRIFT`. With many independent
-    frames, the error therefore grows in place of a doubt, until chance is no longer credible.
+    By chance, one in a hundred and fifty series drifts beyond `DRIFT`. If a run has many
+    independent frames, its error is therefore widened, unless the drift is too large for chance.
+
+    Args:
+        independent: number of independent frames.
+        drift: change of the average from start to end, in standard errors.
+
+    Returns:
+        The fraction of the drift's bias that counts as sampling error, and the drift that the
+        verdict is to use.
     """
     harmless, whole, most = _CHANCE_DRIFTS
     if independent < EFFECTIVE_DOUBTFUL or drift > most:
@@ -161,7 +186,8 @@ def allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
     return float(np.interp(drift, (harmless, whole), (0, 1))), min(drift, DRIFT)
 
 
-def _run_length(e: Evidence) -> Reason | None:
+def _judge_run_length(e: Evidence) -> Reason | None:
+    """Return a reason if the run has too few independent frames or slow relaxations."""
     independent = e.n_frames / e.inefficiency
     fewest = min(independent, e.relaxations)
     if fewest >= INDEPENDENT_DOUBTFUL:
@@ -189,11 +215,12 @@ def _drift(e: Evidence) -> Reason | None:
     )
 
 
-def _one_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None:
+def _judge_dominant_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None:
+    """Return a reason if one frame dominates the sampling error or the members' differences."""
     sums = [(e.average, "the sampling error")]
     # The differences are products of fluctuations, so one frame often makes most of their noise.
     matters = fails_to_reweight or e.noise > _HARMLESS_NOISE * e.sampling
-    if matters or e.members.share > _SPOILT:
+    if matters or e.members.share > _OUTLIER_SHARE:
         sums.append((e.members, "what members differ by"))
     for frame, quantity in sums:
         if frame.share > MOST_OF_ALL:
@@ -209,7 +236,7 @@ def _one_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None:
     return None
 
 
-def _disagreement(e: Evidence) -> Reason | None:
+def _judge_disagreement(e: Evidence) -> Reason | None:
     from scipy.special import chdtrc
 
     freedom = e.n_runs - 1
@@ -225,6 +252,7 @@ def _disagreement(e: Evidence) -> Reason | None:
 
 def _weights(e: Evidence) -> Reason | None:
     # an observable that follows the weights has fewer independent frames than others
+    """Return a reason if the weights of the frames leave too few independent frames."""
     independent = min(e.weighted_frames / e.inefficiency, e.independent_frames)
     # if the weights leave most frames, the length of the run is judged, not the weights
     if independent >= WEIGHTED_DOUBTFUL or e.weighted_frames > MOST_FRAMES * e.n_frames:
@@ -239,6 +267,7 @@ def _weights(e: Evidence) -> Reason | None:
 
 
 def expansion(e: Evidence) -> Reason | None:
+    """Return a reason if higher orders of the cumulant expansion are too large or unresolved."""
     spread = f"members disagree by up to {e.sigma_h.max():.2g} kT"
     least = float(e.effective_samples.min())
     # an order counts if it is above its noise, and large enough beside the sampling error
@@ -277,7 +306,11 @@ def expansion(e: Evidence) -> Reason | None:
     return None
 
 
-def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
+def _judge_direct_reweighting(e: Evidence, *, always: bool = False) -> Reason | None:
+    """Return a reason if direct reweighting leaves a member too few effective samples.
+
+    With `always`, this is judged even if reweighting leaves nearly all frames.
+    """
     samples = float(e.effective_samples.min())
     least = samples / e.inefficiency
     # if reweighting leaves nearly all frames, the length of the run is judged, not the members
@@ -303,7 +336,8 @@ def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
     )
 
 
-def _left_out(e: Evidence, order: int) -> Reason | None:
+def _judge_omitted_order(e: Evidence, order: int) -> Reason | None:
+    """Return a reason if the expansion of the free energies omits a significant term."""
     (omitted,) = e.higher
     ratio = e.ratio(omitted)
     if ratio <= SECOND_TO_FIRST_DOUBTFUL or omitted.size <= max(e.sampling, 2 * omitted.noise):
