@@ -74,7 +74,9 @@ def load_run(
             neither in the log nor given.
     """
     contents = _Logs([logs] if isinstance(logs, str | os.PathLike) else logs)
-    return _run_in(contents, temperature_K, runs, committee, members, units, reference, discard)
+    return _assemble_run(
+        contents, temperature_K, runs, committee, members, units, reference, discard
+    )
 
 
 def load_runs(
@@ -89,21 +91,27 @@ def load_runs(
 ) -> list[Run]:
     """Read one run for each temperature, pressure or potential, in the order of the logs.
 
-    `each` is "temperature", "pressure", "potential", or "state" for every stay at a temperature and
-    a pressure. Tables that differ from the last one in anything else are left out with a note, and
-    runs that cannot be averaged with a warning. The other arguments are those of `load_run`. Raises
-    `QuorumError` if no run is left.
+    Thermo tables that differ from the last table in any other setting are left out with a note.
+    Runs that cannot be averaged are left out with a warning.
+
+    Args:
+        each: "temperature", "pressure" or "potential"; or "state", which gives a separate run for
+            every visit to a pair of temperature and pressure.
+        logs, temperature_K, runs, committee, members, options: as for `load_run`.
+
+    Raises:
+        QuorumError: no run is left.
     """
     contents = _Logs(logs)
     exchanged = contents.ladders.list_temperatures_K() if temperature_K is None else []
     if each in ("temperature", "state") and exchanged:
-        return [_run_in(contents, T, runs, committee, members, **options) for T in exchanged]
+        return [_assemble_run(contents, T, runs, committee, members, **options) for T in exchanged]
     groups = table_groups(with_scripts(contents.logs), each, temperature_K, runs, contents.notes)
     loaded, problems = list[Run](), list[QuorumError]()
     for numbers in groups:
         try:
             chosen = contents, temperature_K, numbers, committee, members
-            loaded.append(_run_in(*chosen, named=bool(runs), **options))
+            loaded.append(_assemble_run(*chosen, named=bool(runs), **options))
         except QuorumError as error:
             problems.append(error)
     if not loaded:
@@ -122,7 +130,7 @@ class _Logs:
         self.ladders = Ladders(self.logs)
 
 
-def _run_in(
+def _assemble_run(
     contents: _Logs,
     temperature_K: float | None,
     runs: Sequence[int] | None,
@@ -154,12 +162,14 @@ def _run_in(
     kT_eV = thermal_energy_eV(positive_temperature(kelvin))
     notes += ensemble.notes
     log = _with_totals(log, units, notes)
-    script, pressure, timestep = log.script, ensemble.pressure, log.script.timestep
+    script = log.script
+    pressure = ensemble.pressure
+    timestep = script.timestep
     traits = traits_of(script)
     if log.is_integrated_twice:
         traits |= {Trait.INTEGRATED_TWICE}
     if committee:
-        log, energies_eV = _rerun(log, committee, members, notes)
+        log, energies_eV = _read_reruns(log, committee, members, notes)
     elif not script.member_columns and reference is None and potential_energy(log) is None:
         energies_eV = np.zeros((len(log.steps), 1))
         traits |= {Trait.NO_ENERGY}
@@ -173,24 +183,27 @@ def _run_in(
                 "which adds noise: use thermo_modify format float %.15g"
             )
     check_finite(log.path, log.steps, energies_eV)
-    alone = not script.member_columns and not committee
+    is_single_potential = not script.member_columns and not committee
     commands = [words for x in tables if x.number <= log.number for words in x.commands]
     sampling = describe_sampling(script, log.steps, log.names)
     parts = [x for x in tables if x.number in log.numbers]
     recorded = tuple(x for part in parts for x in part.displacements)
     sampling = replace(sampling, replica_files=contents.ladders.dumps, displacements=recorded)
     sampling = sampling.add_unsupported(find_changing_colvars(script, Path(log.path).parent))
-    # the log says when, also after a restart, and for swaps that learn by default
+    # The log states when the swaps stopped learning, also after a restart or if learning is the
+    # default.
     sampling = replace(sampling, learned_at=max(part.learned_at for part in parts))
     if committee:  # a rerun has the atoms of the dump
         sampling = replace(sampling, moves_after_energies="")
     run = Run(
-        _table(log, tuple(dict.fromkeys(table.path for table in tables)), notes),
+        _build_table(log, tuple(dict.fromkeys(table.path for table in tables)), notes),
         log.steps,
         energies_eV,
         kelvin,
         roles_of(script),
-        committee_paths=() if alone else tuple(str(path) for path in (committee or contents.paths)),
+        committee_paths=()
+        if is_single_potential
+        else tuple(str(path) for path in (committee or contents.paths)),
         pressure_bar=None if pressure is None else pressure * script.factors.pressure_bar,
         constant_volume=ensemble.constant_volume,
         n_atoms=log.n_atoms,
@@ -212,10 +225,11 @@ def _run_in(
     )
     if Trait.NO_ENERGY not in traits:
         run = with_driving_potential(run, reference, log, rerun=bool(committee))
-    held = fixes_in_energy(log) if alone or run.energies_eV is not energies_eV else []
-    run = add_biases(run, find_biases(script, held))
-    name = DRIVING if alone and run.reference_name == "mean" else run.reference_name
-    doubts = _barostat_doubts(tables, run, script)
+    has_fix_energies = is_single_potential or run.energies_eV is not energies_eV
+    included_fixes = fixes_in_energy(log) if has_fix_energies else []
+    run = add_biases(run, find_biases(script, included_fixes))
+    name = DRIVING if is_single_potential and run.reference_name == "mean" else run.reference_name
+    doubts = _check_nph_barostat(tables, run, script)
     doubts += tuple(judge_exchanges(script, commands)) if exchange else ()
     if script.one_seed:
         doubts += (script.one_seed,)
@@ -223,7 +237,7 @@ def _run_in(
     run = replace(run, reference_name=name, doubts=doubts, starts=starts)
     run = add_momenta(add_held_atoms(with_swaps(run, script), script), script)
     if len({list_swaps(x.script) for x in parts}) > 1:
-        columns = (_table(_with_totals(x, script.units, []), (x.path,), ()) for x in parts)
+        columns = (_build_table(_with_totals(x, script.units, []), (x.path,), ()) for x in parts)
         pairs = zip(parts, columns, strict=True)
         run = with_swaps_in_turn(
             run, [(replace(run, table=own, steps=x.steps), x.script) for x, own in pairs]
@@ -248,10 +262,13 @@ def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[st
     return {name: np.concatenate([part.column(name) for part in moving]) for name in names}
 
 
-def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[Reason, ...]:
-    """Check the barostat of `fix nph`, which keeps its ptemp, or else the initial temperature.
+def _check_nph_barostat(
+    tables: Sequence[ThermoTable], run: Run, script: Script
+) -> tuple[Reason, ...]:
+    """Check the temperature of the barostat of `fix nph` against that of the run.
 
-    The first frame after the fix shows that temperature, even if a later run is averaged.
+    The barostat keeps the temperature given by `ptemp`, or else the initial temperature. The first
+    frame after the fix shows the initial temperature, even if a later run is averaged.
     """
     for fix in script.fixes.values():
         if fix.style != "nph" or not run.n_atoms:
@@ -271,8 +288,8 @@ def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) ->
     return ()
 
 
-def _table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str]) -> Table:
-    """All columns but the members, with their units, and PotEng if it can be computed."""
+def _build_table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str]) -> Table:
+    """Build the `Table` of all columns except the members; add PotEng if it can be computed."""
     members = log.script.member_columns
     values = {name: log.column(name) for name in log.names if name not in members}
     potential = potential_energy(log)
@@ -312,10 +329,15 @@ def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> Therm
     return replace(log, values=log.values * scale)
 
 
-def _rerun(
+def _read_reruns(
     log: ThermoTable, committee: Sequence[PathLike], members: str | None, notes: list[str]
 ) -> tuple[ThermoTable, Array]:
-    """Rows of a run at the steps that logs of `rerun` have, and their member energies in eV."""
+    """Match the rows of a run with the member energies in logs of `rerun`.
+
+    Returns:
+        The rows at the steps that all logs have, and their member energies in eV, shape (n_rows,
+            n_members).
+    """
     logs = [read_log(path) for path in committee]
     tables = with_members(with_scripts(logs), members)
     vector = tables[0].script.member_columns

@@ -15,7 +15,10 @@ _SCALED_WITH = {"xy": "y", "xz": "z", "yz": "z"}  # the edge that a fixed tilt f
 
 
 def list_pressures(fix: Fix, script: Script) -> dict[str, float]:
-    """Return the pressure that a barostat keeps on each component of the cell, in LAMMPS's unit."""
+    """Return the target pressures of a barostat, in the unit of the log; empty for other fixes.
+
+    The keys are the components of the cell, such as "x" or "xy". `script` supplies the variables.
+    """
     pressures: dict[str, float] = {}
     for keyword, value in pairwise(fix.args if fix.has_role(Role.BAROSTAT) else ()):
         pressure = number_of(value, script.variables)

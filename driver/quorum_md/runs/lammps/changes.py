@@ -28,21 +28,33 @@ class Change(NamedTuple):
     """A change between two runs."""
 
     cause: str  # for messages
-    is_certain: bool  # the system is another; otherwise it may be in the same state again
+    is_certain: bool  # the system certainly differs; otherwise it may be in the same state again
 
 
 def change_between(
     earlier: ThermoTable, later: ThermoTable, tables: Sequence[ThermoTable]
 ) -> Change | None:
-    """The change between two of the `tables`, a certain one if there is any; None without."""
+    """Find what changed the state of the system between two runs.
+
+    Args:
+        earlier, later: the thermo tables of the two runs.
+        tables: all tables, in the order of their numbers.
+
+    Returns:
+        A change that is certain if there is any, or else a possible change, or else None.
+    """
     start, end = (bisect(tables, x.number, key=attrgetter("number")) for x in (earlier, later))
     between = [table for table in tables[start : end - 1] if _lies_between(table, earlier, later)]
     alike = [table for table in between if table.script.settings() == later.script.settings()]
     changes = [
-        *_by_runs(between, later),
-        *_by_commands(tables[:start], [*between, later]),
-        *_by_fixes(earlier.script, later.script),
-        *(change for pair in pairwise([earlier, *alike, later]) for change in _by_rows(*pair)),
+        *_find_changes_by_runs(between, later),
+        *_find_changes_by_commands(tables[:start], [*between, later]),
+        *_find_changes_by_fixes(earlier.script, later.script),
+        *(
+            change
+            for pair in pairwise([earlier, *alike, later])
+            for change in _find_changes_by_rows(*pair)
+        ),
     ]
     return max(changes, key=lambda change: change.is_certain, default=None)
 
@@ -54,8 +66,8 @@ def _lies_between(table: ThermoTable, earlier: ThermoTable, later: ThermoTable) 
     return bool(((earlier.steps[-1] < table.steps) & (table.steps <= later.steps[0])).any())
 
 
-def _by_runs(between: Sequence[ThermoTable], later: ThermoTable) -> Iterator[Change]:
-    """Minimisations, and runs with other settings, such as a melt between two crystals."""
+def _find_changes_by_runs(between: Sequence[ThermoTable], later: ThermoTable) -> Iterator[Change]:
+    """Yield changes by minimisations or runs with other settings, such as a melt in between."""
     for table in between:
         if table.command in ("run", "") and len(table.values) == 1:  # `run 0` moves no atom
             continue
@@ -68,18 +80,21 @@ def _by_runs(between: Sequence[ThermoTable], later: ThermoTable) -> Iterator[Cha
         elif table.is_integrated_twice and not later.is_integrated_twice:
             yield Change(f"run {table.number} integrated atoms twice", False)
         elif table.script.settings() != later.script.settings() or any(
-            _by_fixes(table.script, later.script)
+            _find_changes_by_fixes(table.script, later.script)
         ):
             yield Change(f"run {table.number} had other settings", False)
 
 
-def _by_commands(before: Sequence[ThermoTable], since: Sequence[ThermoTable]) -> Iterator[Change]:
-    """Commands of the tables `since` that change atoms, box or force field."""
+def _find_changes_by_commands(
+    before: Sequence[ThermoTable], since: Sequence[ThermoTable]
+) -> Iterator[Change]:
+    """Yield changes by commands of the tables `since` that affect atoms, box or force field."""
     earlier = before[-1].script
     acting = [fix for fix in earlier.fixes.values() if _acts(fix)]
     process = earlier.process
     for table in since:
-        is_new, process = table.script.process != process, table.script.process
+        is_new = table.script.process != process
+        process = table.script.process
         if is_new and not table.script.continues:
             continue  # it builds its system anew, and only its rows tell which
         for words in table.commands:
@@ -123,13 +138,13 @@ def _changes_temperature(words: Words, script: Script) -> bool:
     return style in ("set", "ramp")
 
 
-def _by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
-    """Fixes that act in only one of two runs, or with other arguments."""
+def _find_changes_by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
+    """Yield changes by fixes that act in only one of two runs, or with different arguments."""
     if len(judge_thermostats(earlier)) > len(judge_thermostats(later)):
         yield Change("the thermostat stopped counting held atoms", True)
-    kinds = [(_on_ensemble, True), (_on_motion, False)]
+    kinds = [(_list_ensemble_effects, True), (_list_friction_effects, False)]
     if not earlier.cycle or earlier.cycle != later.cycle:
-        kinds.append((_on_arrangement, not (list_swaps(earlier) and list_swaps(later))))
+        kinds.append((_list_swap_effects, not (list_swaps(earlier) and list_swaps(later))))
     for effects, is_certain in kinds:
         ours, theirs = (
             {
@@ -153,8 +168,8 @@ def _acts(fix: Fix) -> bool:
     return not fix.has_role(Role.IDLE)
 
 
-def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """Effects of a fix on the ensemble, besides the temperature: no seeds, rates or damping."""
+def _list_ensemble_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
+    """Yield the effects of a fix on the ensemble, without temperature, seeds, rates or damping."""
     if is_canonical_swap(fix):
         return
     args = [_value(word, script) for word in fix.args]
@@ -171,14 +186,14 @@ def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
             yield word, *args[place + 1 : place + 2]
 
 
-def _on_arrangement(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """The atoms that a canonical swap exchanges."""
+def _list_swap_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
+    """Yield the atoms that a fix exchanges, if it is a canonical swap."""
     if is_canonical_swap(fix):
         yield fix.style, fix.group, *(_value(x, script) for x in fix.moved_atoms)
 
 
-def _on_motion(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """The friction of a thermostat on each atom. It leaves the ensemble, but changes the motion."""
+def _list_friction_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
+    """Yield the friction of a thermostat, which changes the motion but not the ensemble."""
     if damps(fix):
         yield fix.style, fix.group, damping_time(fix, script)
 
@@ -191,8 +206,8 @@ def _value(word: str, script: Script) -> str:
     return f"{value:.5g}"  # as `with_scripts` keeps variables that are columns
 
 
-def _by_rows(earlier: ThermoTable, later: ThermoTable) -> Iterator[Change]:
-    """Differences in the number of atoms, a constant volume, and the energy at a common step."""
+def _find_changes_by_rows(earlier: ThermoTable, later: ThermoTable) -> Iterator[Change]:
+    """Yield changes in the number of atoms, a constant volume, or the energy at a common step."""
     pair = earlier, later
     if not len(earlier.values) or not len(later.values):
         return

@@ -24,14 +24,14 @@ _COLLECTING = ("ave/correlate", "ave/correlate/long", "ave/moments", "vector")
 
 
 def accumulates(fix: Fix) -> bool:
-    """True if the output of a fix holds earlier steps, as a running or a moving average does."""
+    """Return whether the output of a fix depends on earlier steps, as a running average does."""
     mode = fix.args[fix.args.index("ave") + 1 :][:1] if "ave" in fix.args else ()
     is_running = fix.style.startswith("ave/") and mode in (("running",), ("window",))
     return is_running or fix.style in _COLLECTING
 
 
 def accumulated(script: Script) -> tuple[str, ...]:
-    """Fixes that accumulate, and all fixes, computes and variables that use them: "f_mean"."""
+    """Return the names, such as "f_mean", of the fixes that accumulate and all that use them."""
     return users_of({f"f_{k}" for k, fix in script.fixes.items() if accumulates(fix)}, script)
 
 
@@ -42,7 +42,10 @@ def list_block_averages(script: Script) -> tuple[str, ...]:
 
 
 def users_of(names: set[str], script: Script) -> tuple[str, ...]:
-    """Some fixes and computes, with all fixes, computes and variables that use them."""
+    """Return `names`, such as "c_msd", with all fixes, computes and variables that use them.
+
+    Indirect uses count too. The set `names` is extended in place.
+    """
     sources = {name: {*_REFERENCE.findall(text)} for name, text in definitions(script).items()}
     while more := {name for name, used in sources.items() if used & names} - names:
         names |= more
@@ -50,7 +53,7 @@ def users_of(names: set[str], script: Script) -> tuple[str, ...]:
 
 
 def definitions(script: Script) -> dict[str, str]:
-    """Texts that define variables, computes and averaging fixes, by the names of their columns."""
+    """Return the text that defines each variable, compute and averaging fix, by column name."""
     texts = {name: str(value) for name, value in script.variables.items()} | script.formulas
     texts |= {f"c_{name}": " ".join(args) for name, args in script.computes.items()}
     for name, fix in script.fixes.items():
@@ -61,7 +64,7 @@ def definitions(script: Script) -> dict[str, str]:
 
 
 def redefined(names: Words, earlier: Script, later: Script) -> list[str]:
-    """Columns among `names` that two runs define in different ways."""
+    """Return the columns among `names` whose definitions differ between two runs."""
     ours, theirs = definitions(earlier), definitions(later)
     changed = {name for name in ours.keys() & theirs.keys() if ours[name] != theirs[name]}
     return [name for name in names if name.partition("[")[0] in changed]
@@ -145,13 +148,13 @@ def _find_sources(script: Script) -> dict[str, set[str]]:
 # place of the number of accepted moves in the vector of a fix
 _ACCEPTED = {"quorum/swap": 2, "atom/swap": 2, "neighbor/swap": 2, "mol/swap": 2}
 SWAP_STYLES = list_styles(Role.SWAPS)
-# computes that follow atoms from an origin, or whose relaxation other averages do not feel
+# computes that measure atoms from an origin, or whose slow relaxation affects no other average
 _WANDERING = ("msd", "com", "displace", "vacf", "dipole")
 _TRUNCATED = re.compile(r"(coul|tip4p|dipole)/(cut|rf|charmm|gromacs)")
 
 
 def traits_of(script: Script) -> frozenset[Trait]:
-    """The traits that the commands of a run show."""
+    """Return the traits that the commands show, such as swaps or an open boundary."""
     fixes = script.fixes.values()
     found = {
         Trait.SHARED_KICKS: any(map(shares_kicks, fixes)),
@@ -177,7 +180,7 @@ def _has_fixed_shape(script: Script) -> bool:
 
 
 def swap_trials(script: Script) -> float:
-    """The number of swaps that are tried in each step; infinite if it is not known."""
+    """Return the mean number of swaps tried per step; infinite if unknown or if none is tried."""
     total = 0.0
     for fix in (fix for fix in script.fixes.values() if fix.style in _ACCEPTED):
         every, trials = (number_of(word, script.variables) for word in (*fix.args, "", "")[:2])
@@ -188,7 +191,7 @@ def swap_trials(script: Script) -> float:
 
 
 def roles_of(script: Script) -> ColumnRoles:
-    """The meaning of all columns of a log."""
+    """Classify the columns of a log by what they depend on, such as momenta or earlier steps."""
     computes = {f"c_{name}": words for name, words in script.computes.items()}
     swaps = {f"f_{name}": x.style for name, x in script.fixes.items() if x.style in _ACCEPTED}
     wandering = {name for name, words in computes.items() if words[0].split("/")[0] in _WANDERING}

@@ -59,8 +59,8 @@ def with_driving_potential(
     if not energies.column and energies.is_candidate(run, energies.potential_eV):
         return replace(run, checked=True)
     run = (
-        _without_mean(run, energies)
-        or _as_stated(run, energies)
+        _resolve_without_mean(run, energies)
+        or _accept_stated(run, energies)
         or _compared(_with_other_energies(run, energies), energies)
     )
     if not rerun:
@@ -104,7 +104,10 @@ class _Energies:
     """The energies that a log has besides those of the members, and what the user stated."""
 
     def __init__(self, run: Run, stated: str | int | None, log: ThermoTable, rerun: bool) -> None:
-        self._run, self.stated, self.log, self.rerun = run, stated, log, rerun
+        self._run = run
+        self.stated = stated
+        self.log = log
+        self.rerun = rerun
         is_column = isinstance(stated, str) and stated != "mean"
         self.potential_eV = self._column_eV(DRIVING)
         self.column = find_driving_column(run.table, str(stated)).name if is_column else None
@@ -132,9 +135,9 @@ class _Energies:
         if not script.has_charges:
             return self._column_eV(script.members)
         # such a model has no baseline; the mean is needed only where it cannot be checked
-        return (
-            self._run.energies_eV.mean(axis=1) if script.other_styles() and not self.rerun else None
-        )
+        if script.other_styles() and not self.rerun:
+            return self._run.energies_eV.mean(axis=1)
+        return None
 
     @property
     def total_eV(self) -> Array:
@@ -154,18 +157,21 @@ class _Energies:
         return is_stated and not self.rerun and self.weights is None
 
     def same(self, energy_eV: Array, known_eV: Array) -> bool:
-        """True if two energies differ by no more than rounding and a small part of kT."""
+        """Return whether two energies differ by no more than rounding and a small part of kT."""
         rounding_eV = 2 * self._digits_eV + 1e-9 * np.abs(known_eV).max()
         return bool(rms(known_eV - energy_eV) <= ALLOWED_KT * self._run.kT_eV + rounding_eV)
 
     def is_candidate(self, run: Run, known_eV: Array | None) -> bool:
-        """True if an energy is that of the candidate among the members of a run."""
+        """Return whether `known_eV` equals the candidate: the stated member, or else the mean."""
         candidate_eV = reference_energies(run.energies_eV, self.candidate)
         return known_eV is not None and self.same(candidate_eV, known_eV)
 
 
-def _without_mean(run: Run, energies: _Energies) -> Run | None:
-    """Cases 2 and 3: PotEng is not a mean of the members. None if neither fits."""
+def _resolve_without_mean(run: Run, energies: _Energies) -> Run | None:
+    """Handle cases 2 and 3 of `with_driving_potential`; return None if neither fits.
+
+    In both cases PotEng is not a mean of the members.
+    """
     log, script, stated = energies.log, energies.log.script, energies.stated
     if energies.weights is not None:
         return None
@@ -187,8 +193,11 @@ def _without_mean(run: Run, energies: _Energies) -> Run | None:
     return None
 
 
-def _as_stated(run: Run, energies: _Energies) -> Run | None:
-    """Cases 4 and 5: the stated potential cannot be compared with PotEng. None if neither fits."""
+def _accept_stated(run: Run, energies: _Energies) -> Run | None:
+    """Handle cases 4 and 5 of `with_driving_potential`; return None if neither fits.
+
+    In both cases the stated potential cannot be compared with PotEng.
+    """
     column, script = energies.column, energies.log.script
     has_members = bool(script.member_columns) or energies.rerun
     if column and (column not in (DRIVING, script.members) or not has_members):
@@ -205,7 +214,9 @@ def _with_other_energies(run: Run, energies: _Energies) -> Run:
     others = ", ".join([*styles, *(fix.name for fix in fixes_in_energy(log))])
     other_eV = np.zeros(1)
     if not energies.trusts_candidate:
-        other_eV = _energy_of_fixes(log, energies.rerun) if own_eV is None else total_eV - own_eV
+        other_eV = (
+            _sum_fix_energies_eV(log, energies.rerun) if own_eV is None else total_eV - own_eV
+        )
     elif others:  # they account for all that the candidate does not explain
         other_eV = total_eV - reference_energies(run.energies_eV, energies.candidate)
     if not energies.same(other_eV, np.zeros(1)):
@@ -217,7 +228,10 @@ def _with_other_energies(run: Run, energies: _Energies) -> Run:
 
 
 def _compared(run: Run, energies: _Energies) -> Run:
-    """Cases 7 to 11: compare PotEng with members that hold the energy of all other styles."""
+    """Handle cases 7 to 11 of `with_driving_potential`, by comparing PotEng with the members.
+
+    The member energies must already include the energy of all other styles.
+    """
     log, total_eV, weights = energies.log, energies.total_eV, energies.weights
     if energies.column:
         return replace(run, reference=total_eV, reference_name=energies.column)
@@ -271,8 +285,11 @@ def _driven_by_another(run: Run, potential_eV: Array, log: ThermoTable) -> Run:
     return run.with_note(f"{DRIVING} drove the run; it is not a mean of the members {columns}")
 
 
-def _energy_of_fixes(log: ThermoTable, rerun: bool) -> Array:
-    """(n,) energy in eV of the fixes in PotEng; raises `QuorumError` if other styles add to it."""
+def _sum_fix_energies_eV(log: ThermoTable, rerun: bool) -> Array:
+    """Sum the energies in eV of the fixes that are part of PotEng, shape (n_rows,).
+
+    Raises `QuorumError` if other styles add to PotEng, or if the energy of a fix is not printed.
+    """
     fixes = fixes_in_energy(log)
     absent = [fix for fix in fixes if f"f_{fix.identity}" not in log.names]
     styles = () if rerun else log.script.other_styles()

@@ -96,7 +96,14 @@ class _Dumps:
 
 
 def find_dump_steps(tables: Sequence[ThermoTable], averaged: ThermoTable) -> DumpSteps:
-    """Return the steps that the averaged runs wrote to the dumps that can have earlier frames."""
+    """Find the steps that the averaged runs wrote to dumps that may also have earlier frames.
+
+    These are dumps with `append yes`, or with a file for each step.
+
+    Args:
+        tables: all thermo tables of the logs, in order.
+        averaged: the joined table from `select`.
+    """
     dumps = _Dumps()
     written: dict[str, list[range]] = {}
     keeping = set()
@@ -122,19 +129,32 @@ def _follow_all(tables: Sequence[ThermoTable]) -> _Dumps:
 
 
 def list_dump_files(tables: Sequence[ThermoTable]) -> list[str]:
-    """Return the names of all dump files that have frames of some runs."""
+    """Return the names of the dump files that have frames of the runs in `tables`."""
     return [*_follow_all(tables).runs_in]
 
 
 def find_dump_paths(tables: Sequence[ThermoTable], averaged: ThermoTable) -> tuple[str, ...]:
-    """Return the paths of the dumps that have the last of the averaged runs, beside its log."""
+    """Return the paths of the dumps with frames of the last averaged run.
+
+    Args:
+        tables: all thermo tables, in order. Dumps are taken to lie beside the log of the last.
+        averaged: the joined table from `select`.
+    """
     folder = os.path.dirname(tables[-1].path) if tables else ""
     files = _follow_all(tables).runs_in.items()
     return tuple(os.path.join(folder, file) for file, runs in files if averaged.number in runs)
 
 
 def find_stages(tables: Sequence[ThermoTable], averaged: ThermoTable) -> tuple[Stage, ...]:
-    """The stages of all tables of a log; none unless another stage has the averaged steps."""
+    """Split the runs of a log into stages; a new stage begins where the step number goes back.
+
+    Args:
+        tables: all thermo tables of the logs, in order.
+        averaged: the joined table from `select`.
+
+    Returns:
+        All stages if another stage can be confused with the averaged steps, or else none.
+    """
     dumps = _Dumps()
     groups: list[list[ThermoTable]] = []
     for table in tables:

@@ -80,11 +80,12 @@ def _refused(roles: Role = Role.NONE) -> FixStyle:
     return _understood("does not sample the canonical ensemble", roles | Role.NOT_CANONICAL)
 
 
-def _unless(style: FixStyle, **keywords: str) -> FixStyle:
+def _with_unsupported_keywords(style: FixStyle, **keywords: str) -> FixStyle:
+    """Return a style that is supported unless one of the `keywords` is used."""
     return style._replace(unsupported_keywords=keywords)
 
 
-def _withdraw(style: FixStyle, meaning: str) -> FixStyle:
+def _mark_unsupported(style: FixStyle, meaning: str) -> FixStyle:
     """Return an unsupported style that is read like an understood one."""
     return style._replace(support=Support.UNSUPPORTED, meaning=meaning, unsupported_keywords={})
 
@@ -95,12 +96,14 @@ def _add_roles(style: FixStyle, roles: Role) -> FixStyle:
 
 _DRAG = "damps the fluctuations of its thermostat or barostat"
 _NVE = _understood("moves atoms at constant energy", Role.INTEGRATOR | Role.ISOLATED)
-_NVT = _unless(
+_NVT = _with_unsupported_keywords(
     _understood("is a thermostat", Role.INTEGRATOR | Role.THERMOSTAT, temperature=AFTER_TEMP),
     drag=_DRAG,
 )
 _NPT = _add_roles(_NVT, Role.BAROSTAT)._replace(meaning="is a thermostat and a barostat")
-_NPH = _unless(_understood("is a barostat", _NVE.roles | Role.BAROSTAT), drag=_DRAG)
+_NPH = _with_unsupported_keywords(
+    _understood("is a barostat", _NVE.roles | Role.BAROSTAT), drag=_DRAG
+)
 _BATH = _understood("is a thermostat", Role.THERMOSTAT, temperature=0, seed=3)
 _LANGEVIN = _add_roles(_BATH, Role.FRICTION)._replace(damping=2)
 _MOVING_LANGEVIN = _add_roles(_LANGEVIN, Role.INTEGRATOR)
@@ -132,9 +135,11 @@ _ROWS: dict[str, FixStyle] = {
     "nve nve/eff": _NVE,
     "nvt nvt/eff": _NVT._replace(keywords=_NOSE_HOOVER_KEYWORDS),
     "npt npt/eff": _NPT._replace(keywords=_NOSE_HOOVER_KEYWORDS),
-    "npt/cauchy": _withdraw(_NPT, "steers its stress, which changes the fluctuations of the cell"),
-    "tgnvt/drude": _withdraw(_NVT, _TWO_TEMPERATURES),
-    "tgnpt/drude": _withdraw(_NPT, _TWO_TEMPERATURES),
+    "npt/cauchy": _mark_unsupported(
+        _NPT, "steers its stress, which changes the fluctuations of the cell"
+    ),
+    "tgnvt/drude": _mark_unsupported(_NVT, _TWO_TEMPERATURES),
+    "tgnpt/drude": _mark_unsupported(_NPT, _TWO_TEMPERATURES),
     "nph nph/eff": _NPH._replace(keywords=_NOSE_HOOVER_KEYWORDS),
     "nve/sphere nve/asphere nve/body nve/line nve/tri nve/dot nve/bpm/sphere": _add_roles(
         _NVE, Role.SHAPED
@@ -152,7 +157,7 @@ _ROWS: dict[str, FixStyle] = {
     "gjf baoab": _MOVING_LANGEVIN,
     "gld": _MOVING_LANGEVIN._replace(damping=None),
     "ffl": _MOVING_LANGEVIN._replace(temperature=1, damping=0),
-    "gle": _unless(
+    "gle": _with_unsupported_keywords(
         _MOVING_LANGEVIN._replace(temperature=1, damping=None),
         noneq="gives modes temperatures of their own",
     ),
@@ -165,7 +170,7 @@ _ROWS: dict[str, FixStyle] = {
     "mol/swap": _SWAP._replace(temperature=5, seed=4),
     "sgcmc": _add_roles(_SWAP, Role.BIAS)._replace(temperature=2),
     "hmc": _understood("accepts or rejects stretches of dynamics", Role.MONTE_CARLO, temperature=2),
-    "neighbor/swap": _withdraw(
+    "neighbor/swap": _mark_unsupported(
         _SWAP._replace(seed=2), "chooses its partners by rates, without detailed balance"
     ),
     # constraints
@@ -196,7 +201,9 @@ _ROWS: dict[str, FixStyle] = {
     "ave/moments ave/spatial ave/spatial/sphere ave/time halt nonaffine/displacement numdiff "
     "numdiff/virial pair phonon print property/atom reax/c/bonds reaxff/bonds saed/vtk "
     "store/force store/state vector widom": _OBSERVER,
-    "reax/c/species reaxff/species": _unless(_OBSERVER, delete="removes molecules"),
+    "reax/c/species reaxff/species": _with_unsupported_keywords(
+        _OBSERVER, delete="removes molecules"
+    ),
     "balance tune/kspace": _harmless("only changes the speed"),
     "momentum recenter": _harmless("removes the drift of the whole system"),
     "drude": _harmless("only names the pairs of cores and shells"),
@@ -216,7 +223,7 @@ _ROWS: dict[str, FixStyle] = {
     "nvk": _unsupported("fixes the kinetic energy", Role.INTEGRATOR),
     "momentum/chunk": _unsupported("stops each chunk of atoms"),
     "dt/reset": _unsupported("varies the time step, and with it the weight of the rows", Role.IDLE),
-    "addtorque": _withdraw(_BIAS, "drives a flow"),
+    "addtorque": _mark_unsupported(_BIAS, "drives a flow"),
     "oneway propel/self viscosity wall/flow wall/piston": _unsupported("drives a flow"),
     "nvt/sllod/eff": _unsupported("drives a flow", Role.INTEGRATOR),
     "deform/pressure": _unsupported("deforms the box", Role.RESHAPING),
@@ -258,5 +265,5 @@ UNKNOWN_STYLE = FixStyle(*UNKNOWN)
 
 
 def list_styles(roles: Role) -> tuple[str, ...]:
-    """Return the styles that have all of some roles."""
+    """Return the names of the fix styles that have all the `roles`, which are combined with `|`."""
     return tuple(name for name, row in FIX_STYLES.items() if roles in row.roles)

@@ -44,9 +44,14 @@ class _PlumedFix(Fix):
 
 
 def read_plumed_fixes(script: Script, log: str) -> Script:
-    """Return settings whose fixes are equal if their PLUMED inputs have the same bias.
+    """Read the PLUMED inputs of the fixes, so that fixes with the same bias compare equal.
 
-    The inputs lie beside the file `log`, whose name tells apart replicas that share one of them.
+    Args:
+        log: path of the LAMMPS log. The inputs are sought in its folder, and its name distinguishes
+            replicas that share an input but have different biases.
+
+    Returns:
+        The settings, in which a digest of the input replaces the arguments of each such fix.
     """
     fixes = dict(script.fixes)
     for identity, fix in script.fixes.items():
@@ -61,7 +66,7 @@ def read_plumed_fixes(script: Script, log: str) -> Script:
 
 
 def find_changing_colvars(script: Script, folder: Path) -> Iterator[Unsupported]:
-    """Find each `fix colvars` that is not known to be static by its input, which is in `folder`."""
+    """Report each `fix colvars` whose input in `folder` is unreadable or is no static bias."""
     for fix in (x for x in script.fixes.values() if x.style == "colvars"):
         name = "".join(fix.args[:1])
         try:
@@ -75,7 +80,11 @@ def find_changing_colvars(script: Script, folder: Path) -> Iterator[Unsupported]
 
 
 def find_biases(script: Script, in_energies: Sequence[Fix]) -> tuple[Bias, ...]:
-    """The biases of a run, whose energies contain those of the fixes `in_energies`."""
+    """Return the biases and walls that acted in a run.
+
+    Args:
+        in_energies: the fixes whose energy is already included in the energies of the run.
+    """
     biases = []
     for name, fix in script.fixes.items():
         if fix.style == HARD_WALL:
@@ -89,7 +98,7 @@ def find_biases(script: Script, in_energies: Sequence[Fix]) -> tuple[Bias, ...]:
 
 
 def describe_fix(fix: Fix, in_energies: bool) -> Bias:
-    """Return the bias that a fix applies."""
+    """Return the bias of a fix; `in_energies` says whether the run's energies include it."""
     column = f"f_{fix.identity}" if fix.adds_energy else ""
     source = STYLES.get(fix.style, Source.FIX)
     if not (isinstance(fix, _PlumedFix) and fix.facts):
@@ -99,7 +108,7 @@ def describe_fix(fix: Fix, in_energies: bool) -> Bias:
 
 
 def add_bias_units(run: Run, script: Script) -> Run:
-    """Return a state of an exchange whose columns of biases have the unit of its LAMMPS."""
+    """Give the bias columns of a replica-exchange state the energy unit of its LAMMPS script."""
     if script.units not in LAMMPS_UNITS:
         return run
     names = {bias.column for bias in run.biases}
@@ -109,7 +118,7 @@ def add_bias_units(run: Run, script: Script) -> Run:
 
 
 def _describe_hard_wall(fix: Fix, script: Script) -> Bias:
-    """A hard wall as a bias. At rest it has the energy 0, so that the energies lack nothing."""
+    """Describe a hard wall as a bias. At rest its energy is 0, so the energies lack nothing."""
     formulas = {word: script.expand(word) for word in fix.args if word.startswith("v_")}
     is_at_rest = not any(map(_MAY_VARY.search, formulas.values()))
     name = fix.name if is_at_rest else f"{fix.name}, which may move,"
@@ -296,7 +305,7 @@ def _check_potential(fix: Fix, script: Script, is_printed: bool) -> Iterator[Uns
 
 
 def _check_holding(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find why the atoms from which a fix takes the force do not rest."""
+    """Find reasons why the atoms whose force a fix removes do not stay at rest."""
     forces = [word for word in fix.args[:3] if word != "NULL"] if fix.style == "setforce" else []
     if any(number_of(word, script.variables) != 0 for word in forces):
         yield _report(fix, "sets forces other than 0")
@@ -367,23 +376,24 @@ def _check_charges(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def damps(fix: Fix) -> bool:
-    """True for a thermostat with friction on each atom, or on each rigid body."""
+    """Return whether a fix is a thermostat with friction on each atom or each rigid body."""
     return fix.has_role(Role.FRICTION) or fix.has_langevin
 
 
 def shares_kicks(fix: Fix) -> bool:
-    """True for `fix langevin … zero yes`, which takes the mean random force off every atom."""
+    """Return whether a Langevin fix has `zero yes`, which subtracts the mean random force."""
     return fix.style.startswith(("langevin", "baoab", "gld")) and any(
         key == "zero" and value in ("yes", "on", "true", "1") for key, value in pairwise(fix.args)
     )
 
 
 def damping_time(fix: Fix, script: Script) -> float | None:
-    """Shortest damping time of a fix that `damps`, in the units of the log; None if unknown."""
+    """Return the shortest damping time of a fix that `damps`, in log units; None if unknown."""
     args = fix.args
     place = args.index("langevin") + 3 if fix.has_langevin else fix.row.damping
-    is_given = place is not None and place < len(args)
-    time = number_of(args[place or 0], script.variables) if is_given else None
+    time = None
+    if place is not None and place < len(args):
+        time = number_of(args[place], script.variables)
     # `scale TYPE RATIO` multiplies the time for one type of atoms
     words = [args[k + 2] for k, word in enumerate(args[:-2]) if word == "scale"]
     ratios = [number_of(word, script.variables) or 0.0 for word in words]
@@ -391,7 +401,7 @@ def damping_time(fix: Fix, script: Script) -> float | None:
 
 
 def damping_time_fs(script: Script) -> float | None:
-    """Shortest damping time of all fixes; None if none damps, or if a time is unknown."""
+    """Return the shortest damping time of all fixes; None if none damps or a time is unknown."""
     times = [damping_time(fix, script) or 0.0 for fix in script.fixes.values() if damps(fix)]
     return min(times, default=0.0) * script.factors.time_fs or None
 
@@ -403,7 +413,12 @@ def damping_time_fs(script: Script) -> float | None:
 def describe_sampling(
     script: Script, steps: Sequence[int] | Integers = (), columns: Sequence[str] = ()
 ) -> Sampling:
-    """Return the facts that the commands of a run state, given its steps and its columns' names."""
+    """Describe how a run sampled (cell, momenta, Monte Carlo moves), and what is unsupported.
+
+    Args:
+        steps: the step of each row, to check the output interval of `fix hmc`.
+        columns: names of the thermo columns, to see whether the energy of a fix is printed.
+    """
     fixes = script.fixes.values()
     free_edges = {edge for fix in fixes for edge in moving_edges(fix)}
     unsupported = find_unsupported(script, steps, columns)

@@ -34,7 +34,7 @@ class Groups:
     sizes: tuple[tuple[int, int], ...] = ()
 
     def follow(self, words: Sequence[str]) -> Groups:
-        """Return the groups after a command."""
+        """Return the groups after the echoed command `words`, or after an entry `SIZE`."""
         match words:
             case ["create_box" | "read_data", *options] if "add" not in options:
                 return Groups()
@@ -66,7 +66,10 @@ class Groups:
         return replace(groups, sets=sets)
 
     def add_unknown(self, names: Sequence[str]) -> Groups:
-        """Return these groups with a new selection for each name that they lack, if it fits."""
+        """Return these groups with a selection of unknown size for each of the `names` they lack.
+
+        Each selection doubles the number of parts; none is added once there are `_MOST_PARTS`.
+        """
         groups = self
         for name in names:
             n = groups.n_parts
@@ -77,7 +80,7 @@ class Groups:
         return groups
 
     def with_size(self, name: str, n_atoms: int | None) -> Groups:
-        """Return these groups with the size of one, if that is known."""
+        """Record the size of the group `name`, unless the group is unknown or `n_atoms` is None."""
         if name not in self.sets or n_atoms is None:
             return self
         return replace(self, sizes=(*(dict(self.sizes) | {self.sets[name]: n_atoms}).items(),))
@@ -87,7 +90,11 @@ class Groups:
         return {name: sizes[x] for name, x in self.sets.items() if x in sizes and name != "all"}
 
     def bound(self, sets: Sequence[int]) -> tuple[float, float]:
-        """Return the least and the largest sum of the sizes of some sets."""
+        """Return lower and upper bounds on the summed numbers of atoms in some sets.
+
+        The `sets` are bit masks, like the values of `Groups.sets`. The bounds follow from the known
+        sizes by linear programming. The upper bound is infinite if these sizes do not limit it.
+        """
         return _bound(self.n_parts, self.sizes, (*sets,)) if any(sets) else (0.0, 0.0)
 
 

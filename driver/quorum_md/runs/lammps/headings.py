@@ -32,7 +32,7 @@ class Headings:
     renamed: tuple[tuple[str, str], ...] = ()  # number or keyword of a column, and its new name
 
     def after(self, line: str) -> Headings:
-        """The headings after a command `thermo_style`, `thermo_modify` or `clear`."""
+        """Return the headings after a line with `thermo_style` or `thermo_modify`."""
         command, *words = words_of(line)
         if command != "thermo_modify":
             return Headings(tuple(words) or ("one",))
@@ -46,8 +46,11 @@ class Headings:
         return Headings(self.style, renamed)
 
     def columns_in(self, line: str) -> tuple[Words, Words]:
-        """The standard names and the shown names of the columns; empty unless `line` is a
-        header."""
+        """Parse a line that may be the header of a thermo table.
+
+        Returns:
+            The standard names and the printed names of the columns; both empty for other lines.
+        """
         text = self.with_whole_names(line)
         if match := _KEYWORDS.match(text):
             text = re.sub(r"[,'\"]", " ", match[1])
@@ -65,14 +68,14 @@ class Headings:
         return (), ()
 
     def names_of(self, words: Sequence[str]) -> tuple[Words, Words]:
-        """The standard and the shown names, from the words of a line after `with_whole_names`."""
+        """Return the standard and the printed column names, for words from `with_whole_names`."""
         if not self.renamed and not any(map(_AUTOMATIC.match, words)):
             return tuple(words), tuple(words)
         shown = tuple(word.replace(_BLANK, " ") for word in words)
         return _names_of(shown, self.style, self.renamed), shown
 
     def with_whole_names(self, line: str) -> str:
-        """Replace the blanks within names that the script gave, so that each name is one word."""
+        """Mask the blanks in renamed columns, so that each name in `line` is one word."""
         for name in sorted((name for _, name in self.renamed), key=len, reverse=True):
             line = line.replace(name, name.replace(" ", _BLANK))
         return line
@@ -93,7 +96,8 @@ def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
     A vector [*] may have any length. The length is chosen that fits the unchanged names and agrees
     best with the changed ones.
     """
-    own, parts = {name for _, name in renamed}, list[list[list[str]]]()
+    own = {name for _, name in renamed}
+    parts: list[list[list[str]]] = []  # for each word of the style, its possible expansions
     for word in _STYLES.get(style[0], " ".join(style[1:])).split():
         if not (match := _WILDCARD.fullmatch(word)):
             parts.append([[word]])

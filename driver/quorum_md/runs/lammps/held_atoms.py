@@ -29,7 +29,7 @@ _HOTTER_DOUBTFUL = 1.01
 _HOTTER_INVALID = 1.1
 
 
-class _Count(NamedTuple):
+class _DegreesOfFreedom(NamedTuple):
     """The degrees of freedom of the atoms of a compute temp."""
 
     total: float
@@ -39,7 +39,11 @@ class _Count(NamedTuple):
 
 
 def add_held_atoms(run: Run, script: Script) -> Run:
-    """Return a run with what follows from its held atoms, if it has any."""
+    """Account for atoms that are held fixed; return the run unchanged if there are none.
+
+    The run gets the trait `HELD_ATOMS`, the doubts of `judge_thermostats`, and the fraction of the
+    degrees of freedom in the printed temperature that move.
+    """
     every = _count(script, "", "all")
     if every is None or not every.held[1]:
         return run
@@ -51,7 +55,7 @@ def add_held_atoms(run: Run, script: Script) -> Run:
 
 
 def judge_thermostats(script: Script) -> list[Reason]:
-    """Return a reason for each thermostat that overheats the moving atoms."""
+    """Return a reason for each global thermostat that counts fixed atoms and overheats the rest."""
     reasons = []
     for fix in (x for x in script.fixes.values() if _GLOBAL_THERMOSTAT.match(x.style)):
         compute = script.thermometers.get(fix.identity, f"{fix.identity}_temp")
@@ -100,13 +104,16 @@ def measure_heating_by_rotation(fix: Fix, script: Script) -> float:
 
 
 def has_held_atoms(script: Script) -> bool:
-    """Return whether some atoms may be held, at least along one axis."""
+    """Return whether some atoms may be held fixed, along at least one axis."""
     every = _count(script, "", "all")
     return bool(every and every.held[1])
 
 
 def is_integrated(holding: Fix, group: str, script: Script) -> bool:
-    """Return whether an integrator is known to move atoms that a fix holds, within a group."""
+    """Return whether an integrator is known to move atoms whose force the fix `holding` removes.
+
+    Only atoms in the LAMMPS group named `group` count.
+    """
     moved = [x.group for x in script.fixes.values() if x.has_role(Role.INTEGRATOR)]
     names = [holding.group, group, *moved]
     groups = script.groups.add_unknown(names)
@@ -119,13 +126,16 @@ def is_integrated(holding: Fix, group: str, script: Script) -> bool:
 
 
 def find_held_axes(fix: Fix) -> list[int]:
-    """Return the axes along which a fix removes the force; of a plane or line, as many."""
+    """Return the axes (0 to 2) along which a fix removes the force.
+
+    For `planeforce` and `lineforce`, only the number of axes is meaningful.
+    """
     if fix.style == "setforce":
         return [axis for axis, word in enumerate(fix.args[:3]) if number_of(word, {}) == 0]
     return {"freeze": [0, 1, 2], "planeforce": [2], "lineforce": [1, 2]}.get(fix.style, [])
 
 
-def _count(script: Script, compute: str, default_group: str) -> _Count | None:
+def _count(script: Script, compute: str, default_group: str) -> _DegreesOfFreedom | None:
     """Count the degrees of freedom of a compute; None if the commands do not tell them."""
     fixes = script.fixes.values()
     moved = [x.group for x in fixes if x.has_role(Role.INTEGRATOR)] or ["all"]
@@ -151,7 +161,7 @@ def _count(script: Script, compute: str, default_group: str) -> _Count | None:
         for axis in held.keys() & find_held_axes(fix):
             held[axis] |= sets[fix.group] & sets[region]
     counted = [x & sets[group] for x in held.values()]
-    return _Count(
+    return _DegreesOfFreedom(
         len(held) * groups.bound([sets[group]])[1],
         len(held) / 3 * script.extra_dof.get(compute, 3),
         groups.bound(counted),
@@ -164,7 +174,10 @@ def _count(script: Script, compute: str, default_group: str) -> _Count | None:
 
 
 def add_momenta(run: Run, script: Script) -> Run:
-    """Return a run with the heat capacity of its momenta, if its fixes are known."""
+    """Set the kinetic part of the heat capacity, `Run.momenta`, from the degrees of freedom.
+
+    The run is returned unchanged if it has no momenta, or if the log echoes no fixes.
+    """
     if not script.fixes or not run.sampling.has_momenta:
         return run
     return replace(run, momenta=_count_momenta(run, script))

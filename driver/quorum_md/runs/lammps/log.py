@@ -54,11 +54,20 @@ _CLOCKS = ("Time", "Elapsed", "Elaplong")  # columns that grow in proportion to 
 def counted_steps(
     names: Words, values: Array, first: int | None, interval: int | None, n_steps: int | None
 ) -> Array | None:
-    """(n,) steps of the rows, by the commands; None unless the table confirms them.
+    """Infer the step of each row from the commands, for a table without the column Step.
 
-    LAMMPS prints the `first` step, the multiples of the `interval`, and the last step. `n_steps` is
-    the length of the run; None if it was killed. The number of rows must fit that length, and a
-    column of time must fit the steps. At least one of both must be there.
+    LAMMPS prints the first step, the multiples of the interval, and the last step. The number of
+    rows must fit the length of the run, and a column of time must fit the steps. At least one of
+    these two checks must be possible.
+
+    Args:
+        names, values: column names and rows of the table, shape (n_rows, n_columns).
+        first: step at which the run began; None if unknown.
+        interval: steps between rows, from the command `thermo`.
+        n_steps: length of the run; None if it was killed.
+
+    Returns:
+        The steps, shape (n_rows,), or None unless the table confirms them.
     """
     clocks = [values[:, names.index(name)] for name in _CLOCKS if name in names]
     if first is None or (n_steps is None and not (clocks and interval)):
@@ -127,7 +136,7 @@ class ThermoTable:
     script: Script = Script()  # settings, from `with_scripts`
     aliases: dict[str, str] = field(default_factory=dict)  # names by `thermo_modify colname`
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
-    departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
+    departures: tuple[Departure, ...] = ()  # stretches of steps in which the model extrapolated
     displacements: tuple[Displacements, ...] = ()  # that pair_style quorum has recorded
     learned_at: int = 0  # step of the first row after fix quorum/swap has learned its chains
     unread: str = ""  # the reason why it has no rows, with advice
@@ -137,12 +146,12 @@ class ThermoTable:
     is_cut_off: bool = False  # the log ends within it, as LAMMPS still runs or was stopped
 
     def column(self, name: str) -> Array:
-        """(n,) values of the first column with that name."""
+        """Return the values of the first column with this name, shape (n_rows,)."""
         return self.values[:, self.names.index(name)]
 
     @cached_property
     def steps(self) -> Integers:
-        """(n,) steps."""
+        """The step of each row, shape (n_rows,)."""
         return whole_numbers(f"{self.path}, line {self.line}", "Step", self.column("Step"))
 
     @property
@@ -156,7 +165,10 @@ class ThermoTable:
         return "the log ends within this run, so let LAMMPS go on, or " if self.is_cut_off else ""
 
     def joined(self, tables: Sequence[ThermoTable], rows: list[NDArray[np.bool_]]) -> ThermoTable:
-        """This table with selected rows of several tables, in the columns that all have."""
+        """Return a copy of this table with rows from several tables, in their common columns.
+
+        `rows` has a mask of the rows to keep for each of the `tables`.
+        """
         if len(tables) == 1:
             return replace(self, values=taken(tables[0].values, rows[0]))
         names = [n for n in dict.fromkeys(self.names) if all(n in table.names for table in tables)]
@@ -168,14 +180,14 @@ class ThermoTable:
 
 
 def read_log(path: PathLike) -> list[ThermoTable]:
-    """Read the tables in a log; raises `QuorumError` if it is not text, or has no rows.
+    """Read the thermo tables of one log; raise `QuorumError` if it is not text or has no rows.
 
-    Runs whose rows cannot be read are left out with a warning.
+    Runs whose rows cannot be read are left out with a warning. `with_scripts` adds the settings.
     """
     reader = _Reader()
     reader.read(path)
     tables, commands = list[ThermoTable](), tuple[Words, ...]()
-    for table in _tables_of(reader):
+    for table in _require_tables(reader):
         commands += table.commands
         if table.unread:
             warn(f"left out: the run at {table.path}, line {table.line}, {table.unread}")
@@ -186,12 +198,15 @@ def read_log(path: PathLike) -> list[ThermoTable]:
 
 
 def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTable]]:
-    """Read the tables in several logs, and add remarks to `notes`.
+    """Read the thermo tables of several logs, and append remarks to `notes`.
 
     After the command `log FILE`, LAMMPS continues in a file that lacks the settings. Such files are
     read as one log. If the earlier file is not given, but lies in the same folder, its settings are
-    used and its rows are not. A run whose rows cannot be read has a table without any, see
-    `ThermoTable.unread`.
+    used and its rows are not.
+
+    Returns:
+        A list of tables for each log. A run whose rows cannot be read has an empty table, see
+            `ThermoTable.unread`.
     """
     readers, unread = list[_Reader](), [*paths]
     while unread:
@@ -200,20 +215,20 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
         unread.remove(path)
         reader = None if _is_start(path) else before.get(Path(path).name)
         if reader is None:
-            reader = _after_log_before(path, notes)
+            reader = _create_reader(path, notes)
             readers.append(reader)
         reader.read(path)
-    return [_tables_of(reader) for reader in readers]
+    return [_require_tables(reader) for reader in readers]
 
 
 def _count_starts(path: PathLike) -> int:
-    """How often a state of `quorum remd` was begun. Up to 0.6.0, its log kept the failed starts."""
+    """Count how often a state of `quorum remd` was begun; older logs keep the failed starts."""
     restarts = (x for x in text_lines(path, "LAMMPS") if x.startswith('read_restart "'))
     return sum(1 for _ in takewhile(_FIRST_CHECKPOINT.search, restarts))
 
 
 def read_script_of_state(path: PathLike) -> Script:
-    """The settings of a state of `quorum remd`, from the last start in its log."""
+    """Read the settings of a state of `quorum remd` from the last start in its LAMMPS log."""
     script, n_starts_left = Script(), _count_starts(path)
     for line in text_lines(path, "LAMMPS"):
         words = tuple(words_of(line)) or ("",)
@@ -237,7 +252,8 @@ def read_script_of_state(path: PathLike) -> Script:
     return script
 
 
-def _tables_of(reader: _Reader) -> list[ThermoTable]:
+def _require_tables(reader: _Reader) -> list[ThermoTable]:
+    """Return the tables that a reader has collected; raise `QuorumError` if none has rows."""
     if all(table.unread for table in reader.tables):
         if reader.error:
             raise QuorumError(
@@ -255,15 +271,20 @@ def _is_start(path: PathLike) -> bool:
     return next(text_lines(path, "LAMMPS"), "").startswith("LAMMPS (")
 
 
-def _after_log_before(path: PathLike, notes: list[str], later: tuple[Path, ...] = ()) -> _Reader:
-    """A reader with the settings of the log that this one continues, if that lies beside it.
+def _create_reader(path: PathLike, notes: list[str], later: tuple[Path, ...] = ()) -> _Reader:
+    """Create a reader for `path`, with the settings of the log that `path` continues.
 
-    `later` are the logs that continue this one.
+    The earlier log is sought in the same folder. `later` lists the logs that continue `path`, which
+    the search skips.
     """
     reader, file = _Reader(), Path(path)
     for other in () if _is_start(path) else sorted(file.parent.glob("*log*")):
-        if other not in (file, *later) and other.is_file() and _next_file(other) == file.name:
-            reader = _after_log_before(other, notes, (file, *later))
+        if (
+            other not in (file, *later)
+            and other.is_file()
+            and _read_next_file_name(other) == file.name
+        ):
+            reader = _create_reader(other, notes, (file, *later))
             reader.read(other)
             if reader.forget_rows():
                 notes.append(f"{path} continues the script of {other}, whose settings are used")
@@ -271,8 +292,8 @@ def _after_log_before(path: PathLike, notes: list[str], later: tuple[Path, ...] 
     return reader
 
 
-def _next_file(path: Path) -> str:
-    """Name of the file in which a log continues, by a command `log` in its last line; or ""."""
+def _read_next_file_name(path: Path) -> str:
+    """Return the file name in a command `log` in the last line of a log, or ""."""
     try:
         with open(path, "rb") as file:
             file.seek(max(0, path.stat().st_size - 1000))
@@ -308,9 +329,9 @@ class _Reader:
         self.rows = NumberRows("", "")
         # for each line that may be a damaged row: the number of rows before it, and its line number
         self.others = array("q")
-        self.alarms: list[str] = []  # lines of the alarm during the current table
-        self.is_learning = False  # fix quorum/swap has said that it learns chains, and no more
-        self.n_learning_rows = 0  # of the current table, before it has ended to learn
+        self.alarms: list[str] = []  # extrapolation warnings during the current table
+        self.is_learning = False  # the last report of fix quorum/swap was that it learns chains
+        self.n_learning_rows = 0  # rows of the current table written while that fix learned
         self.error = ""  # the line with which LAMMPS has given up
         self.is_integrated_twice = False  # LAMMPS has warned of this in its last set-up
 
@@ -397,7 +418,10 @@ class _Reader:
 
     def _clear(self) -> None:
         """Return to the settings with which LAMMPS starts."""
-        self.n_atoms, self.interval, self.step, self.headings = None, None, 0, Headings()
+        self.n_atoms = None
+        self.interval = None
+        self.step = 0
+        self.headings = Headings()
         self.is_learning = False
 
     def _set_output(self, command: Words, line: str) -> None:
@@ -472,7 +496,8 @@ class _Reader:
     def _close(self, n_steps: int | None = None) -> None:
         """End the table that is being read. `n_steps` is the length of a run that has finished."""
         self._end_record()
-        table, rows, self.table, self.rows = self.table, self.rows, None, NumberRows("", "")
+        table, self.table = self.table, None
+        rows, self.rows = self.rows, NumberRows("", "")
         alarms, self.alarms = self.alarms, []
         line, has_numbers = self.setup_line, self.has_numbers
         self.setup_line, self.has_numbers = 0, False
@@ -502,10 +527,11 @@ class _Reader:
             values = np.column_stack([counted, table.values])
             table = replace(table, names=("Step", *table.names), values=values)
         steps, finished = table.column("Step"), n_steps is not None
-        if n_rows := len(steps) if self.is_learning else min(self.n_learning_rows, len(steps)):
+        n_rows = len(steps) if self.is_learning else min(self.n_learning_rows, len(steps))
+        if n_rows:
             table = replace(table, learned_at=int(np.nan_to_num(steps[n_rows - 1])) + 1)
         with np.errstate(invalid="ignore"):  # a line of `fix print` may begin with inf
-            chosen = _rows_of_thermo(steps, self.interval_now, finished)
+            chosen = _find_thermo_rows(steps, self.interval_now, finished)
         table = replace(table, damage=self._find_damage(table, steps, chosen, finished))
         table = replace(table, values=taken(table.values, chosen), n_atoms=self.n_atoms)
         last = float(table.column("Step")[-1])
@@ -547,12 +573,12 @@ class _Reader:
 
 
 def step_count(word: str) -> int | None:
-    """A number of steps in a command; None for a variable, and beyond the precision of a row."""
+    """Parse a number of steps; None for a variable, or for more digits than a float keeps."""
     return int(word) if word.isdecimal() and len(word) <= 15 else None
 
 
-def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> NDArray[np.bool_]:
-    """Rows that LAMMPS printed as thermo output, among lines with as many numbers.
+def _find_thermo_rows(steps: Array, interval: int | None, at_last_step: bool) -> NDArray[np.bool_]:
+    """Return a mask of the rows that are thermo output, among lines with as many numbers.
 
     `fix print` may write others between them. Thermo output is at the first step, at multiples of
     the interval and, at the end of a run, at its last step. At the same step, `fix print`
@@ -570,7 +596,8 @@ def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> N
     last_place = {step: place for place, step in enumerate(steps.tolist())}
     rows, current = [0], steps[0]
     for place in (np.flatnonzero(regular[1:]) + 1).tolist():
-        step, following = steps[place], (current // interval + 1) * interval if interval else np.inf
+        step = steps[place]
+        following = (current // interval + 1) * interval if interval else np.inf
         if step == current and len(rows) > 1:
             rows[-1] = place
         elif step == following or (step > current and last_place.get(following, -1) < place):
@@ -583,7 +610,10 @@ def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> N
 
 
 def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
-    """Tables of several logs, sorted by their first steps, with their settings."""
+    """Number the tables of several logs, and attach to each the settings then in force.
+
+    `logs` is as from `read_logs`. The result is one list, with the logs sorted by their first step.
+    """
     tables: list[ThermoTable] = []
     state = Script()
     for log in sorted(logs, key=lambda log: next(int(x.steps[0]) for x in log if not x.unread)):
@@ -592,22 +622,24 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
             for words in table.commands:
                 state = after(state, words, seen_table=table is not log[0])
             columns = {n: table.column(n) for n in table.names if n[:2] == "v_" and n[-1] != "]"}
-            variables = state.variables | {
-                n: f"changes from {x.min():g} to {x.max():g}" if np.ptp(x) else float(f"{x[0]:.5g}")
-                for n, x in columns.items()
-            }
+            variables = dict(state.variables)
+            for name, values in columns.items():
+                if np.ptp(values):
+                    variables[name] = f"changes from {values.min():g} to {values.max():g}"
+                else:
+                    variables[name] = float(f"{values[0]:.5g}")
             formulas = {name: str(state.variables.get(name, "")) for name in columns}
             groups = state.groups.with_size("all", table.n_atoms)
             script = replace(state, variables=variables, formulas=formulas, groups=groups)
             script = read_plumed_fixes(script, table.path)
-            if not _has_timestep(table, script.timestep):
+            if not _agrees_with_timestep(table, script.timestep):
                 script = replace(script, timestep=None)
             tables.append(replace(table, number=len(tables) + 1, script=script))
     return tables
 
 
-def _has_timestep(table: ThermoTable, timestep: float | None) -> bool:
-    """False if the column Time of a run contradicts a time step."""
+def _agrees_with_timestep(table: ThermoTable, timestep: float | None) -> bool:
+    """Return whether a time step is consistent with the column Time, if the run has that column."""
     if timestep is None or table.command != "run" or "Time" not in table.names:
         return True
     times, steps = table.column("Time").tolist(), table.steps

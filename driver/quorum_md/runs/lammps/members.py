@@ -23,7 +23,10 @@ _ROWS = 1000  # rows that are used to test whether columns are members
 
 
 def potential_energy(log: ThermoTable) -> Array | None:
-    """(n,) potential energy in the unit of the log; None if no columns give it."""
+    """Return the potential energy in the unit of the log, shape (n_rows,), or None.
+
+    It is PotEng, or else TotEng minus KinEng, or else E_pair plus E_mol.
+    """
     if "PotEng" in log.names:
         return log.column("PotEng")
     if {"TotEng", "KinEng"} <= {*log.names}:
@@ -34,7 +37,7 @@ def potential_energy(log: ThermoTable) -> Array | None:
 
 
 def fixes_in_energy(log: ThermoTable) -> list[Fix]:
-    """Fixes whose energy is part of `potential_energy`, other than that of the members."""
+    """Return the fixes whose energy is in `potential_energy`, except a fix with the members."""
     total = "PotEng" in log.names or {"TotEng", "KinEng"} <= {*log.names}
     fixes = log.script.fixes.values() if total else ()
     return [fix for fix in fixes if fix.in_energy and f"f_{fix.identity}" != log.script.members]
@@ -45,10 +48,17 @@ def with_members(
 ) -> list[ThermoTable]:
     """Find the columns of the member energies; set `Script.members` and `Script.member_columns`.
 
-    `members` names a vector, "c_members", or columns, "c_m1,c_m2". Without it, the members are
-    those of `compute … pair quorum`, or else a vector or columns whose mean is the potential
-    energy. There may be none. `numbers` limits the search to these tables. Raises `QuorumError` for
-    names that the log does not have, and if several vectors fit.
+    Args:
+        members: a vector, "c_members", or columns, "c_m1,c_m2". With None, the members are those of
+            `compute … pair quorum`, or else a vector or columns whose mean is the potential energy.
+            There may be none.
+        numbers: limits the search to the tables with these numbers, counted from 1.
+
+    Returns:
+        All tables, each with the same member columns in its script.
+
+    Raises:
+        QuorumError: the log lacks the named columns, or several vectors fit.
     """
     searched = [table for table in tables if not numbers or table.number in numbers][::-1]
     names = list(dict.fromkeys(name for table in searched for name in table.names))
@@ -59,10 +69,14 @@ def with_members(
         likely = [named] if named else []
     else:
         likely = [x for x in options if any(is_ours(table, x[0]) for table in searched)]
-        likely = likely or [x for x in options if any(_drives(table, x[1]) for table in searched)]
+        likely = likely or [
+            x for x in options if any(_averages_to_potential(table, x[1]) for table in searched)
+        ]
         if not likely:
             groups = ((table, group) for table in searched for group in _separate_columns(table))
-            likely = [("", group) for table, group in groups if _drives(table, group)][:1]
+            likely = [
+                ("", group) for table, group in groups if _averages_to_potential(table, group)
+            ][:1]
     if len(likely) > 1 or (members is not None and not likely):
         path = few(table.path for table in tables)
         known = [*vectors, *(name for name in names if re.fullmatch(r"[cfv]_\w+", name))]
@@ -79,7 +93,13 @@ def with_members(
 
 
 def member_energies_eV(log: ThermoTable) -> Array:
-    """(n, K) energies of the members; (n, 1) potential energies without a committee."""
+    """Return the member energies, shape (n_rows, n_members), of a table from `with_members`.
+
+    Without a committee, the only column is the potential energy.
+
+    Raises:
+        QuorumError: the energies are not printed, or are averaged over several steps.
+    """
     names, unit_eV = log.script.member_columns, log.script.factors.energy_eV
     if not names:
         potential = potential_energy(log)
@@ -108,8 +128,11 @@ def member_energies_eV(log: ThermoTable) -> Array:
 
 def _list_member_styles(script: Script) -> dict[str, int]:
     """The styles that hybrid/scaled has K times with the factor 1/K, each with its K."""
-    factors = _factors_of_styles(script).items()
-    return {x: len(own) for x, own in factors if own[1:] and not np.ptp(own) and _is_mean(own)}
+    return {
+        style: len(factors)
+        for style, factors in _factors_of_styles(script).items()
+        if len(factors) > 1 and not np.ptp(factors) and _sums_to_one(factors)
+    }
 
 
 def _columns_of_style(log: ThermoTable, style: str, size: int) -> Words:
@@ -142,7 +165,9 @@ def _sum_other_styles(log: ThermoTable) -> Array | float:
 def _warn_of_lost_members(log: ThermoTable) -> None:
     """Warn if hybrid/scaled has averaged potentials whose energies are not found."""
     factors = [x for own in _factors_of_styles(log.script).values() for x in own if 0 < x < 1]
-    if any(factors.count(x) >= round(1 / x) > 1 and _is_mean([x * round(1 / x)]) for x in factors):
+    if any(
+        factors.count(x) >= round(1 / x) > 1 and _sums_to_one([x * round(1 / x)]) for x in factors
+    ):
         warn(
             f"{log.path}: hybrid/scaled averages several styles, but no columns are their members; "
             "for a model error, print the energy of each member, and name these by --member-column"
@@ -150,24 +175,25 @@ def _warn_of_lost_members(log: ThermoTable) -> None:
 
 
 def how_to_print(script: Script) -> str:
-    """Advice for a table that lacks the members' columns."""
+    """Return advice on how to print the member energies, for a table that lacks them."""
     vector, columns = script.members, script.member_columns
     return f"write {f'{vector}[*]' if vector else ' '.join(columns)} in thermo_style"
 
 
 def is_ours(table: ThermoTable, vector: str) -> bool:
-    """True if a vector is from `pair_style quorum` or `fix external`."""
+    """Return whether a vector such as "c_members" is from `pair_style quorum` or `fix external`."""
     compute = table.script.computes.get(vector[2:], ())
     ours = vector.startswith("c_") and compute[:2] == ("pair", "quorum")
     return ours or table.script.is_external(vector)
 
 
-def _drives(table: ThermoTable, columns: Words) -> bool:
+def _averages_to_potential(table: ThermoTable, columns: Words) -> bool:
+    """Return whether the potential energy is a mean of these columns, possibly weighted."""
     return shares(table, columns) is not None
 
 
 def last_digit_eV(log: ThermoTable, name: str) -> float:
-    """Size in eV of the last digit with which a column of energies was printed."""
+    """Return the size in eV of the last printed digit of the energy column `name`."""
     unit_eV = log.script.factors.energy_eV
     if log.script.norm and log.n_atoms and name[:2] != "v_":  # it was printed per atom
         printed = [float(f"{x / log.n_atoms:.15g}") for x in log.column(name)[:40]]
@@ -176,7 +202,7 @@ def last_digit_eV(log: ThermoTable, name: str) -> float:
 
 
 def last_digit(values: Array) -> float:
-    """Size of the last digit with which numbers were printed."""
+    """Estimate the size of the last printed digit, such as 0.001, from the first 40 values."""
     return 10.0 ** -max(len(repr(x).partition(".")[2]) for x in values[:40].tolist())
 
 
@@ -190,10 +216,15 @@ def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
 
 
 def _columns_named(members: str, names: Iterable[str]) -> tuple[str, Words] | None:
-    """The vector ("" for separate columns) and the columns that `members` names; None if unknown.
-    `members` may be "c_members", "c_members[*]", "members", or "c_m1,c_m2"."""
+    """Resolve `members`, which may be "c_members", "c_members[*]", "members" or "c_m1,c_m2".
+
+    Returns:
+        The vector ("" for separate columns) and its columns; None if they are not among `names`.
+    """
     known = dict.fromkeys(names)
-    vectors, words, columns = _vectors_in(known), re.split(r"[,\s]+", members.strip()), list[str]()
+    vectors = _vectors_in(known)
+    words = re.split(r"[,\s]+", members.strip())
+    columns: list[str] = []
     for word in words:
         name = word.removesuffix("[*]")
         likely = [name, f"c_{name}", f"f_{name}", f"v_{name}"]
@@ -208,10 +239,12 @@ def _columns_named(members: str, names: Iterable[str]) -> tuple[str, Words] | No
 
 
 def _separate_columns(log: ThermoTable) -> list[Words]:
-    """Groups of columns that may be the members: parts of pair_style hybrid/scaled, and names that
-    differ in their numbers alone."""
+    """List groups of scalar columns that may be the members.
+
+    These are parts of pair_style hybrid/scaled, and names that differ only in their numbers.
+    """
     parts = {name: factor for name, factor in _factors(log.script).items() if name in log.names}
-    if not _is_mean(parts.values()):  # a part with the factor 1 is common to all members
+    if not _sums_to_one(parts.values()):  # a part with the factor 1 is common to all members
         parts = {name: factor for name, factor in parts.items() if factor != 1}
     alike: dict[str, list[str]] = {}
     for name in log.names:
@@ -222,11 +255,16 @@ def _separate_columns(log: ThermoTable) -> list[Words]:
 
 
 def shares(log: ThermoTable, columns: Words) -> Array | None:
-    """(K,) weights of some columns in the potential energy; None unless it is their mean, with
-    equal or other weights."""
+    """Find the weights with which some columns average to the potential energy.
+
+    The weights are the factors of pair_style hybrid/scaled, or else equal, or else fitted.
+
+    Returns:
+        The weights, shape (n_columns,); None unless the potential energy is such a mean.
+    """
     factors = _factors(log.script)
     stated = [factors.get(_source(name, log.script), np.nan) for name in columns]
-    if _is_mean(stated):
+    if _sums_to_one(stated):
         return np.array(stated)
     potential = potential_energy(log)
     if potential is None or len(columns) < 2 or not {*columns} <= {*log.names}:
@@ -252,9 +290,10 @@ def shares(log: ThermoTable, columns: Words) -> Array | None:
 
 
 def names_of(script: Script, columns: Words) -> Words:
-    """Names of the potentials in some columns, by their files: "Cu.eam.alloy".
+    """Name the potential in each of the `columns` by its files, such as "Cu.eam.alloy".
 
-    Without columns, the name of the only potential. Empty if names are unknown, as in a committee.
+    Without columns, the result has the name of the only potential. It is empty if the names are
+    unknown or not distinct, as in a committee.
     """
     parts: list[tuple[str, str]] = []  # style, and its number if it is used several times
     for name in columns:
@@ -264,11 +303,11 @@ def names_of(script: Script, columns: Words) -> Words:
         parts.append((ACCELERATOR.sub("", args[0]), "".join(args[1:2])))
     if not columns:
         parts = [("", "")]
-    named = tuple(_file_of(script, *part) for part in parts)
+    named = tuple(_name_potential(script, *part) for part in parts)
     return named if len({*named}) == len(named) and all(named) else ()
 
 
-def _file_of(script: Script, style: str, nth: str) -> str:
+def _name_potential(script: Script, style: str, nth: str) -> str:
     """Name the pair style, or one part of it, by its files, or else by its coefficients."""
     styles = [ACCELERATOR.sub("", word) for word in script.pair_style]
     words = [word for line in script.pair[1:] for word in line[2:]] + styles[1:]
@@ -282,9 +321,8 @@ def _file_of(script: Script, style: str, nth: str) -> str:
                 words += line[3 + bool(nth) :]
     files = [word for word in words if "." in word and number_of(word, {}) is None]
     known = files or [*dict.fromkeys(script.models.values())]
-    return " ".join(dict.fromkeys(os.path.basename(file) for file in known)) or " ".join(
-        [style or "".join(script.pair_style[:1]), *words]
-    )
+    file_names = " ".join(dict.fromkeys(os.path.basename(file) for file in known))
+    return file_names or " ".join([style or "".join(script.pair_style[:1]), *words])
 
 
 def _averaging_fix(script: Script) -> Fix | None:
@@ -296,7 +334,7 @@ def _averaging_fix(script: Script) -> Fix | None:
     return None
 
 
-def _is_mean(factors: Iterable[float]) -> bool:
+def _sums_to_one(factors: Iterable[float]) -> bool:
     return bool(abs(sum(factors) - 1) < 0.02)
 
 
@@ -330,7 +368,7 @@ def _parts_of_computes(script: Script) -> dict[str, tuple[str, int]]:
 
 
 def _source(name: str, script: Script) -> str:
-    """The column whose values `fix ave/time` passes on, "c_e1" for "f_members[1]"."""
+    """Return the column whose values `fix ave/time` passes on: "c_e1" for "f_members[1]"."""
     identity, _, place = name[2:].rstrip("]").partition("[")
     fix = script.fixes.get(identity) if name[:2] == "f_" and place else None
     if fix is None or fix.style != "ave/time":

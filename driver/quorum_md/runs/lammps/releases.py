@@ -12,7 +12,11 @@ _LOOP = re.compile(r"Loop time of \S+ on (\d{1,9}) procs")
 
 
 def read_release_or_ranks(line: str) -> list[tuple[str, str]]:
-    """Return the entry for a line that names the release or the ranks; none for other lines."""
+    """Parse a line of a log that names the release of LAMMPS or the number of MPI ranks.
+
+    Returns:
+        `[(RELEASE, text)]` or `[(RANKS, text)]`; an empty list for any other line.
+    """
     # the log of a state of `quorum remd` has no head, but the report of `read_restart`
     mark = "LAMMPS = " if "restart file = " in line else "LAMMPS ("
     if (match := _RELEASE.match(line.partition(mark)[2])) and "#" not in line:
@@ -25,7 +29,10 @@ def read_release_or_ranks(line: str) -> list[tuple[str, str]]:
 
 
 def is_older(release: str, other: str) -> bool:
-    """Return whether a release precedes another one. So does an unknown release, ""."""
+    """Return whether `release` precedes `other`; both are written as "22 Jul 2025 - Update 4".
+
+    An unknown release, "", counts as older than every known release.
+    """
     return _make_key(release) < _make_key(other)
 
 

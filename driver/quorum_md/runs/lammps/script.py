@@ -21,14 +21,14 @@ from .releases import RANKS, RELEASE, is_older
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
-CHARGES = "quorum: the members hold all Coulomb energy"  # its line for a model with charges
-AFTER_MOVES = "quorum: energies follow the moves of fix sgcmc"  # its line under that fix
-SCALED = "quorum: a member whose deviation is scaled by"  # and for such a file, with the factor
+CHARGES = "quorum: the members hold all Coulomb energy"  # printed for a model with charges
+AFTER_MOVES = "quorum: energies follow the moves of fix sgcmc"  # printed under fix sgcmc
+SCALED = "quorum: a member whose deviation is scaled by"  # printed before `member_scale`
 CELL = "box ="  # first word of the entry for a line with the corners and the tilts of the box
 # names of types at the end of a pair_coeff: Ni, Fe2, Si(B)
 _ELEMENT = re.compile(r"[A-Z][a-z]?\d*(\(\w\))?|NULL")
-_MOST_TYPES = 200  # that swap; a damaged log may state any number
-# of the fixes that swap; they end a list of types
+_MOST_TYPES = 200  # limit on the types that swap, as a damaged log may state any number
+# keywords of the swap fixes; each ends a list of types
 _SWAP_KEYWORDS = frozenset(
     "types pairs neighbors region sgc vcsgc estimate temperature velocities check batch learn "
     "mu ke semi-grand noforce diff rates".split()
@@ -83,15 +83,16 @@ class Fix:
 
     @property
     def row(self) -> FixStyle:
-        """The row of its style in the table."""
+        """The entry for the style of this fix in `FIX_STYLES`, or `UNKNOWN_STYLE`."""
         return FIX_STYLES.get(self.style, UNKNOWN_STYLE)
 
     def has_role(self, roles: Role) -> bool:
-        """Return whether its style has any of some roles."""
+        """Return whether the fix has at least one of the `roles`, which are combined with `|`."""
         return bool(roles & self.row.roles)
 
     @property
     def is_thermostat(self) -> bool:
+        """True for a thermostat or a barostat, including rigid bodies with `langevin`."""
         return self.has_role(Role.THERMOSTAT | Role.BAROSTAT) or self.has_langevin
 
     @property
@@ -118,7 +119,7 @@ class Fix:
 
     @property
     def moved_atoms(self) -> Words:
-        """The arguments of a Monte Carlo fix from its temperature on: no rate and no seed."""
+        """The arguments of a Monte Carlo fix from the temperature on, without rate and seed."""
         return self.args[self.row.temperature :]
 
 
@@ -156,7 +157,7 @@ class Script:
     formulas: dict[str, str] = field(default_factory=dict)  # of the variables that are columns
     # units and time step in restart files, by their names; "" stands for those of the last process
     restarts: dict[str, tuple[str | None, float | None]] = field(default_factory=dict)
-    has_charges: bool = False  # the members hold the energy of kspace_style, but their scalar not
+    has_charges: bool = False  # the members include the kspace energy, but their scalar does not
     member_scale: float = 1.0  # as in `quorum import --member --scale`
     is_open: bool = False  # a direction is not periodic
     n_types: int = 0  # of atoms, as far as create_box and mass show it
@@ -180,7 +181,7 @@ class Script:
     lacks_rotation: bool = False  # `velocity` has set the angular momentum of all atoms to 0
     has_run: bool = False  # the atoms may have moved: a `run` of some steps, or `read_restart`
     has_new_velocities: bool = False  # by `velocity … create`, as for atoms on their sites
-    computes_of_start: frozenset[str] = frozenset()  # those that such atoms had before they moved
+    computes_of_start: frozenset[str] = frozenset()  # computes defined before such atoms moved
 
     @property
     def factors(self) -> LammpsUnits:
@@ -202,12 +203,12 @@ class Script:
         return own | self.computes
 
     def is_external(self, vector: str) -> bool:
-        """True if a vector such as "f_members" belongs to `fix external`."""
+        """Return whether a vector such as "f_members" belongs to `fix external`."""
         fix = self.fixes.get(vector[2:])
         return vector.startswith("f_") and fix is not None and fix.style == "external"
 
     def other_styles(self) -> tuple[str, ...]:
-        """Styles that add to the potential energy, besides the members' own."""
+        """Describe the styles that add to the potential energy, besides that of the members."""
         if not self.pair_style:
             return ("the log echoes no pair_style",)
         ours = ("zero", "none") if self.is_external(self.members) else ("quorum",)
@@ -217,7 +218,10 @@ class Script:
         return tuple(dict.fromkeys((*pair, *others)))
 
     def settings(self) -> tuple[object, ...]:
-        """Settings that all tables of one run share: ensemble, system and potential."""
+        """Return the settings that all tables of one run share: ensemble, system and potential.
+
+        The result serves only for comparison with that of another `Script`.
+        """
         scales = [self.variables.get(word) for word in self._scales()]
         biases = [fix for fix in self.fixes.values() if fix.is_bias]
         state = replace(self.ensemble, notes=())
@@ -232,7 +236,7 @@ class Script:
         return list(dict.fromkeys(word for word in words if word[:2] == "v_"))
 
     def expand(self, variable: str) -> str:
-        """The value or formula of a variable, followed by those of all variables that it uses."""
+        """Return the value or formula of a variable "v_name" and of all variables that it uses."""
         names = [variable]
         for name in names:
             used = re.findall(r"\bv_\w+", str(self.variables.get(name, "")))
@@ -255,7 +259,7 @@ class Script:
 
     @property
     def one_seed(self) -> Reason | None:
-        """A note if two fixes draw the same random numbers, which makes averages wrong; or None."""
+        """The reason why averages are wrong if two fixes of one style share a seed, or None."""
         first: dict[Words, Fix] = {}
         for fix in self.fixes.values():
             seed = () if fix.row.seed is None else fix.args[fix.row.seed :][:1]
@@ -267,9 +271,11 @@ class Script:
     @cached_property
     def ensemble(self) -> Ensemble:
         """The ensemble that the fixes sample."""
-        fixes, problems, notes = self.fixes.values(), list[str](), list[str]()
-        notes += [str(self.one_seed)] if self.one_seed else []
-        temperatures, pressures = dict[str, float](), set[float]()
+        fixes = self.fixes.values()
+        problems: list[str] = []
+        notes = [str(self.one_seed)] if self.one_seed else []
+        temperatures: dict[str, float] = {}
+        pressures: set[float] = set()
         has_shear = False
         for fix in fixes:
             if fix.style in NOT_CANONICAL:
@@ -318,14 +324,24 @@ class Script:
 
 
 def another_process(s: Script) -> Script:
-    """Settings that a new process may restore from the restart file of an earlier one."""
+    """Return the settings `s` as a new LAMMPS process may restore them from a restart file.
+
+    Fixes and computes are dropped. Units and time step are remembered for `read_restart`.
+    """
     s = replace(s, process=s.process + 1, continues=False, echoed=False)
     s = replace(s, restarts={"": (s.units, s.timestep)})
     return replace(s, fixes={}, computes={}, others=(), norm=None, velocities={})
 
 
 def after(s: Script, words: Words, seen_table: bool) -> Script:
-    """Settings after one command. Changes of the system count only after the first table."""
+    """Return the settings after one command.
+
+    Args:
+        s: settings before the command.
+        words: the echoed command, or another entry of `ThermoTable.commands`.
+        seen_table: whether the log already has a thermo table. Only then do commands that change
+            the box or the atoms count in `Script.system`.
+    """
     if words[0] == "LAMMPS":
         s = replace(s, follows_moves=False)
         return replace(another_process(s), models={}, member_scale=1.0, member_kind="")
@@ -348,7 +364,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     if words[0] == SIZE:
         return replace(s, groups=s.groups.follow(words))
     s = _with_box(replace(s, echoed=True, groups=s.groups.follow(words)), words)
-    s = _with_start(_with_drives(_with_thermometers(s, words), words), words)
+    s = _with_start(_with_fix_inputs(_with_thermometers(s, words), words), words)
     match words:
         case ["clear", *_]:
             s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
@@ -429,7 +445,7 @@ def _modify(fix: Fix, args: list[str]) -> Fix:
 
 
 def _with_start(s: Script, words: Words) -> Script:
-    """Settings with what a command says on the velocities and positions before the dynamics."""
+    """Update the settings that describe velocities and positions before the dynamics."""
     match words:
         case ["velocity", group, "create", *args]:
             lacks_rotation = group == "all" and dict(pairwise(args)).get("rot") in ON
@@ -449,7 +465,7 @@ def _with_start(s: Script, words: Words) -> Script:
 
 
 def _with_thermometers(s: Script, words: Words) -> Script:
-    """Settings with what a command says on the atoms that a temperature counts."""
+    """Update the settings that say which atoms and degrees of freedom a temperature counts."""
     options = dict(pairwise(words))
     match words:
         case ["compute", name, group, *_]:
@@ -470,8 +486,8 @@ def _with_thermometers(s: Script, words: Words) -> Script:
     return s
 
 
-def _with_drives(s: Script, words: Words) -> Script:
-    """Settings with the regions, variables, velocities and pressures through which fixes act."""
+def _with_fix_inputs(s: Script, words: Words) -> Script:
+    """Update the regions, variables, velocities and pressure computes through which fixes act."""
     match words:
         case ["region", name, *args]:
             return replace(s, _regions=s._regions | {name: tuple(args)})
@@ -493,7 +509,7 @@ def _with_drives(s: Script, words: Words) -> Script:
 
 
 def _with_box(s: Script, words: Words) -> Script:
-    """Settings with the boundaries and the number of atom types that a command states."""
+    """Update the boundary conditions and the number of atom types."""
     if words[0] in ("boundary", "change_box") and "boundary" in words:
         kinds = {*words[words.index("boundary") + 1 :][:3]}
         return replace(s, is_open=kinds != {"p"}, is_isolated="p" not in kinds)
@@ -509,7 +525,15 @@ def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
 def list_set_points(
     fix: Fix, variables: Mapping[str, object]
 ) -> Iterator[tuple[str, float, float]]:
-    """Known set points of a fix: a quantity such as "temperature", its start and its end."""
+    """Yield the target values of a fix that the commands state as numbers.
+
+    Args:
+        variables: values of the variables by "v_name", as in `Script.variables`.
+
+    Yields:
+        The quantity ("temperature", "pressure", "shear stress" or "restraint"), and its values at
+            the start and at the end of the run, in the units of the log.
+    """
     args = fix.args
     place = len(args) if fix.row.temperature is None else fix.row.temperature
     if place == AFTER_TEMP:
@@ -534,7 +558,7 @@ def list_set_points(
 
 
 def moving_edges(fix: Fix) -> str:
-    """Edges of the box, "xyz", that a barostat moves together with all atoms."""
+    """Return the edges, such as "xz", that a barostat scales with all atoms; "" for other fixes."""
     if not fix.has_role(Role.BAROSTAT) or ("dilate" in fix.args and "all" not in fix.args):
         return ""
     if {"iso", "aniso", "tri"} & {*fix.args}:
@@ -543,7 +567,7 @@ def moving_edges(fix: Fix) -> str:
 
 
 def number_of(word: str, variables: Mapping[str, object]) -> float | None:
-    """A number in a command, or the value of a variable "v_name"; None if it is not known."""
+    """Parse a number, or look up a variable "v_name" in `variables`; return None if unknown."""
     with suppress(ValueError):
         return number(word)
     value = variables.get(word)
@@ -551,7 +575,7 @@ def number_of(word: str, variables: Mapping[str, object]) -> float | None:
 
 
 def elements(words: Words) -> Words:
-    """Names of the types at the end of the arguments of a pair_coeff."""
+    """Return the element names at the end of `words`, the arguments of a `pair_coeff * *`."""
     first = len(words)
     while first > 2 and _ELEMENT.fullmatch(words[first - 1]):
         first -= 1
@@ -559,18 +583,18 @@ def elements(words: Words) -> Words:
 
 
 def names_of_types(script: Script) -> Words:
-    """The element of each atom type, if a pair_coeff names them."""
+    """Return the element of each atom type; empty unless a pair_coeff names them."""
     return max(map(elements, script.pair[1:]), key=len, default=())
 
 
 def values_of(fix: Fix, keyword: str) -> Words:
-    """The words behind a keyword of a fix that swaps."""
+    """Return the words between a keyword of a swap fix and its next keyword."""
     words = fix.args[fix.args.index(keyword) + 1 :] if keyword in fix.args else ()
     return tuple(takewhile(lambda word: word not in _SWAP_KEYWORDS, words))
 
 
 def swapped_types(fix: Fix, script: Script) -> Words:
-    """The types that take part in a fix that swaps; empty if the commands do not show them."""
+    """Return the atom types that a swap fix acts on; empty if the commands do not show them."""
     if fix.style == "mol/swap":
         return fix.args[2:4]
     n_types = min(max(script.n_types, len(names_of_types(script))), _MOST_TYPES)

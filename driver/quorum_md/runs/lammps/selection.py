@@ -43,21 +43,31 @@ def select(
     commands: Sequence[str] = ("run", ""),
     named: bool = True,
 ) -> ThermoTable:
-    """Join the last table at a temperature with the tables that are of the same state.
+    """Join the last thermo table with the other tables that sample the same state.
 
-    Only tables with these `numbers` and `commands` count. Notes on the others are added to `notes`.
-    If the user has `named` the numbers, they are joined unless their systems certainly differ.
-    Raises `QuorumError` if no table is left, or if they are independent runs.
+    Args:
+        tables: all tables, from `with_scripts`.
+        notes: receives remarks, such as which tables are left out.
+        temperature_K: leaves out tables whose thermostat is at another temperature.
+        numbers: the tables that count, from 1; None for all.
+        commands: the commands whose tables count; "" stands for a command that is not echoed.
+        named: whether the user chose the `numbers`. If so, these tables are joined unless their
+            systems certainly differ.
+
+    Raises:
+        QuorumError: no table is left, a table is damaged, or the tables are independent runs.
     """
     path = few(table.path for table in tables)
     if numbers and not 1 <= min(numbers) <= max(numbers) <= len(tables):
         raise QuorumError(f"{path}: has no run {max(numbers)}, expected 1 to {len(tables)}")
-    every, tables = tables, [table for table in tables if not numbers or table.number in numbers]
+    every = tables
+    tables = [table for table in every if not numbers or table.number in numbers]
     members = tables[0].script.member_columns
     left_out: _LeftOut = {}
     chosen, same = list[ThermoTable](), list[ThermoTable]()
     for table in tables:
-        kelvin, reason = table.script.ensemble.temperature_K, ""
+        kelvin = table.script.ensemble.temperature_K
+        reason = ""
         lacking = [name for name in members if name not in table.names]
         if not table.script.echoed:
             reason = "without commands, as on the screen: give the log"
@@ -74,7 +84,9 @@ def select(
         else:
             chosen.append(table)
     if not chosen:
-        raise QuorumError(f"{path}: {'; '.join(_listed(left_out))}; nothing is left to average")
+        raise QuorumError(
+            f"{path}: {'; '.join(_describe_left_out(left_out))}; nothing is left to average"
+        )
     last = _last_run(chosen)
     if last.unread:
         raise QuorumError(f"{last.where} is {last.unread}, or choose an earlier run by --runs")
@@ -92,11 +104,11 @@ def select(
             left_out.setdefault(reason, []).append(table)
     _refuse_independent(same)
     same = _with_energy(same, last, left_out)
-    same = _of_one_state(same, last, every, left_out, named and bool(numbers))
+    same = _keep_one_state(same, last, every, left_out, named and bool(numbers))
     same = _with_regular_rows(same, left_out)
     for table in (x for x in same if x.damage):
         raise QuorumError(table.damage)
-    notes += _listed(left_out)
+    notes += _describe_left_out(left_out)
     notes += [
         f"run {x.number}, which is not averaged, has a damaged row" for x in every if x.damage
     ]
@@ -118,10 +130,13 @@ def select(
 
 def _last_run(tables: Sequence[ThermoTable]) -> ThermoTable:
     """The last table with dynamics; a last `run 0` is an evaluation, not a run."""
-    return ([table for table in tables if len(table.values) > 1 or _is_long(table)] or tables)[-1]
+    with_dynamics = [
+        table for table in tables if len(table.values) > 1 or _is_unread_dynamics(table)
+    ]
+    return (with_dynamics or tables)[-1]
 
 
-def _is_long(table: ThermoTable) -> bool:
+def _is_unread_dynamics(table: ThermoTable) -> bool:
     """True for a run without readable rows, unless it is a `run 0`."""
     return bool(table.unread) and ("run", "0") not in [words[:2] for words in table.commands[-1:]]
 
@@ -138,14 +153,14 @@ def _refuse_independent(tables: Sequence[ThermoTable]) -> None:
             )
 
 
-def _of_one_state(
+def _keep_one_state(
     tables: list[ThermoTable],
     last: ThermoTable,
     every: Sequence[ThermoTable],
     left_out: _LeftOut,
     named: bool,
 ) -> list[ThermoTable]:
-    """The tables that no change of the state separates from `last`; adds others to `left_out`."""
+    """Keep the tables that no change of state separates from `last`; add the rest to `left_out`."""
     place = tables.index(last)
     kept = [last]
     for word, others in (("before", tables[:place][::-1]), ("after", tables[place + 1 :])):
@@ -168,7 +183,7 @@ def _number(table: ThermoTable) -> int:
 def _with_energy(
     tables: list[ThermoTable], last: ThermoTable, left_out: _LeftOut
 ) -> list[ThermoTable]:
-    """The tables that give the potential energy as `last` does; adds others to `left_out`."""
+    """Keep the tables with the same kind of potential energy as `last`; the rest is `left_out`."""
     if potential_energy(last) is None:
         return tables
     fixes = fixes_in_energy(last)
@@ -182,7 +197,7 @@ def _with_energy(
 
 
 def _with_regular_rows(tables: list[ThermoTable], left_out: _LeftOut) -> list[ThermoTable]:
-    """The tables without those at the start that have only a first and a last row, far apart."""
+    """Drop leading tables that have only a first and a last row, far apart."""
     stride = _stride(tables)
     sparse = [*takewhile(lambda x: len(x.steps) == 2 and np.ptp(x.steps) > 2 * stride, tables)]
     if not sparse or max(len(table.steps) for table in tables) <= 2:
@@ -201,8 +216,8 @@ def _with_common_columns(
 ) -> list[ThermoTable]:
     """Prepare tables for joining, and note the columns that they do not share.
 
-    Runs that give the potential energy by different columns all get PotEng. A column is taken from
-    runs that define it in another way than `last`.
+    Runs that give the potential energy by different columns all get PotEng. A column is removed
+    from runs that define it differently from `last`.
     """
     shared = tuple(name for name in last.names if all(name in table.names for table in tables))
     lacks_energy = potential_energy(_with_columns(last, shared)) is None
@@ -233,17 +248,17 @@ def _with_columns(table: ThermoTable, names: tuple[str, ...]) -> ThermoTable:
     return replace(table, names=names, values=table.values[:, [*map(table.names.index, names)]])
 
 
-def _listed(left_out: _LeftOut) -> list[str]:
+def _describe_left_out(left_out: _LeftOut) -> list[str]:
     """A note for each reason to leave out tables."""
     notes: list[str] = []
     for reason, tables in left_out.items():
         n_rows = sum(len(table.values) for table in tables)
         size = f"{n_rows} rows" if n_rows else f"line {tables[0].line}"
-        notes.append(LeftOutRuns(f"left out: {_named(tables)} ({size}), {reason}"))
+        notes.append(LeftOutRuns(f"left out: {_name_runs(tables)} ({size}), {reason}"))
     return notes
 
 
-def _named(tables: Sequence[ThermoTable]) -> str:
+def _name_runs(tables: Sequence[ThermoTable]) -> str:
     """Numbers of tables for messages: "run 1", "runs 1, 3", or "runs 1 to 50"."""
     numbers = ", ".join(str(table.number) for table in tables)
     if tables[-1].number - tables[0].number + 1 == len(tables) > 5:
@@ -280,13 +295,14 @@ def _describe(table: ThermoTable) -> str:
 def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str]) -> ThermoTable:
     """Concatenate the tables of a run and its restarts."""
     steps = np.concatenate([table.steps for table in same])
-    keep, ends = current_branch(steps), np.cumsum([len(table.steps) for table in same])[:-1]
+    keep = current_branch(steps)
+    ends = np.cumsum([len(table.steps) for table in same])[:-1]
     # `run` prints the last step of the run before it again
     repeated = sum(int(after.steps[0] == before.steps[-1]) for before, after in pairwise(same))
     abandoned = int((~keep).sum()) - repeated
     if abandoned > 0:
         masks = zip(same, np.split(keep, ends), strict=True)
-        runs = _named([table for table, mask in masks if not mask[:-1].all()] or same[:-1])
+        runs = _name_runs([table for table, mask in masks if not mask[:-1].all()] or same[:-1])
         notes.append(
             f"left out: {abandoned} rows whose steps a later run or restart repeated ({runs})"
         )
@@ -322,10 +338,17 @@ def table_groups(
     numbers: Sequence[int] | None,
     notes: list[str],
 ) -> list[Sequence[int] | None]:
-    """Numbers of the tables in the run of each temperature, pressure or potential; `[numbers]` if
-    no run is canonical. Notes on the other tables are added to `notes`.
+    """Group the thermo tables into one run for each temperature, pressure or potential.
 
-    Each "state" is a temperature with a pressure, and every return to it is a run of its own.
+    Args:
+        each: "temperature", "pressure", "potential" or "state". A state is a temperature with a
+            pressure, and every return to it is a run of its own.
+        temperature_K: if given, only tables at this temperature count.
+        numbers: the tables that count, from 1; None for all.
+        notes: receives remarks on the tables that are left out.
+
+    Returns:
+        The table numbers of each run, or `[numbers]` if no run is canonical.
     """
 
     def settings(table: ThermoTable) -> tuple[object, object]:
@@ -364,7 +387,7 @@ def table_groups(
     for table in tables:
         if not numbers and table.number not in used:
             left_out.setdefault(_explain_omission(table, each), []).append(table)
-    notes += _listed(left_out)
+    notes += _describe_left_out(left_out)
     return [*groups.values()]
 
 

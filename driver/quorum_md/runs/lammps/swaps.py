@@ -17,14 +17,17 @@ from .thermo_names import COUNTERS
 
 
 def find_swapping(script: Script) -> tuple[str, ...]:
-    """Names of the types that may swap; empty if the commands do not show them."""
-    of_fixes = [_with_partner(fix, script) for fix in _swap_fixes(script)]
+    """Return the elements (or "type N") that may swap; empty if the commands do not show them."""
+    of_fixes = [_list_paired_types(fix, script) for fix in _swap_fixes(script)]
     names = (_name(kind, script) for kinds in of_fixes for kind in kinds)
     return tuple(dict.fromkeys(names)) if all(of_fixes) else ()
 
 
 def with_swaps(run: Run, script: Script) -> Run:
-    """A run with the swaps in its log. Under `temper`, each replica has its own counters."""
+    """Add to a run the elements that swap and the history of its accepted swaps.
+
+    Under `temper`, each replica has its own counters.
+    """
     counts = count_swaps(run, script)
     replicas = run.replicas
     chains = (
@@ -36,7 +39,11 @@ def with_swaps(run: Run, script: Script) -> Run:
 
 
 def with_swaps_in_turn(run: Run, parts: Sequence[tuple[Run, Script]]) -> Run:
-    """A run with the swaps of all its parts, which have different fixes."""
+    """Add to a run the swaps of its consecutive parts, which have different swap fixes.
+
+    Args:
+        parts: the rows of each LAMMPS `run` as a `Run`, with the settings of that part.
+    """
     parts = [(part, script) for part, script in parts if _swap_fixes(script)]
     names = tuple(dict.fromkeys(name for _, script in parts for name in find_swapping(script)))
     chains = [(x.steps, x.replicas, count_swaps(x, script, len(names))) for x, script in parts]
@@ -55,18 +62,23 @@ def _later_counters(run: Run, script: Script) -> tuple[str, ...]:
     names = []
     for fix in _swap_fixes(script):
         if fix.style == "quorum/swap" and (n := len(swapped_types(fix, script))):
-            names += [_entry(fix, n + k) for k in range(n + len(run.table.columns))]
+            names += [_name_type_column(fix, n + k) for k in range(n + len(run.table.columns))]
     return tuple(filter(run.table.has, names))
 
 
 def count_swaps(run: Run, script: Script, n_types: int = 1) -> dict[str, Array]:
-    """Running counts (n,) per atom, by element; empty unless the columns have all that swap.
+    """Count the accepted swaps per atom of each element, cumulatively along a run.
 
-    Where no column has the numbers of atoms, the types that swap share all atoms equally.
-    They are at least `n_types`, if other parts of the run swap other types.
+    If no column has the numbers of atoms, the types that swap get equal shares of all atoms.
+
+    Args:
+        n_types: least number of such shares, for when other parts of the run swap other types.
+
+    Returns:
+        The counts by element, each of shape (n_rows,); empty unless all swap fixes print theirs.
     """
     fixes = _swap_fixes(script)
-    kinds = dict.fromkeys(kind for fix in fixes for kind in _with_partner(fix, script))
+    kinds = dict.fromkeys(kind for fix in fixes for kind in _list_paired_types(fix, script))
     swaps: dict[str, Array] = {}
     n_atoms = dict.fromkeys(kinds, (run.n_atoms or np.nan) / max(len(kinds), n_types, 1))
     for fix in fixes:
@@ -75,9 +87,11 @@ def count_swaps(run: Run, script: Script, n_types: int = 1) -> dict[str, Array]:
             return {}
         for k, kind in enumerate(own):
             swaps[kind] = swaps.get(kind, 0.0) + found[k]
-            if fix.style == "quorum/swap" and (column := run.table.get(_entry(fix, k))):
+            if fix.style == "quorum/swap" and (column := run.table.get(_name_type_column(fix, k))):
                 n_atoms[kind] = float(column.values.mean())
-            elif fix.style == "sgcmc" and (column := run.table.get(_concentration(fix, k))):
+            elif fix.style == "sgcmc" and (
+                column := run.table.get(_name_concentration_column(fix, k))
+            ):
                 n_atoms[kind] = (run.n_atoms or np.nan) * float(column.values.mean())
     counts = {}
     for name in find_swapping(script):
@@ -95,11 +109,10 @@ def _counts_of_fix(run: Run, fix: Fix, kinds: Sequence[str]) -> list[Array]:
         return [run.table.column(name).values for name in names] if has_all else []
 
     places = range(len(kinds))
-    if (
-        fix.style == "sgcmc"
-    ):  # a row has only the moves of its last cycle: their sum is a lower bound
+    if fix.style == "sgcmc":
+        # a row has only the moves of its last cycle, so their sum is a lower bound
         return _count_transmutations(run, fix, len(kinds))
-    if of_types := columns([_entry(fix, len(kinds) + k) for k in places]):
+    if of_types := columns([_name_type_column(fix, len(kinds) + k) for k in places]):
         return of_types
     pairs = [*combinations(places, 2)]
     of_pairs = columns([f"f_{fix.identity}[{row + 1}][4]" for row in range(len(pairs))])
@@ -120,7 +133,7 @@ def _count_transmutations(run: Run, fix: Fix, n_types: int) -> list[Array]:
     if n_types == 2 and every and run.table.has(f"{name}[1]"):
         is_new = np.diff(run.steps // every, prepend=run.steps[0] // every) > 0
         return 2 * [np.cumsum(is_new * run.table.column(f"{name}[1]").values) / 2]
-    columns = [run.table.get(_concentration(fix, k)) for k in range(n_types)]
+    columns = [run.table.get(_name_concentration_column(fix, k)) for k in range(n_types)]
     if n_types == 2:  # one concentration gives the other
         columns = [columns[0] or columns[1], columns[1] or columns[0]]
     changes = [np.abs(np.diff(x.values, prepend=x.values[0])) for x in columns if x]
@@ -129,12 +142,12 @@ def _count_transmutations(run: Run, fix: Fix, n_types: int) -> list[Array]:
     return [run.n_atoms * np.cumsum(change) / 2 for change in changes]
 
 
-def _concentration(fix: Fix, place: int) -> str:
+def _name_concentration_column(fix: Fix, place: int) -> str:
     """The column of `fix sgcmc` with the concentration of the type at a place, from 0."""
     return f"f_{fix.identity}[{3 + place}]"
 
 
-def _entry(fix: Fix, place: int) -> str:
+def _name_type_column(fix: Fix, place: int) -> str:
     """The column of `fix quorum/swap` at a place, from 0, behind its general counters."""
     return f"f_{fix.identity}[{COUNTERS['quorum/swap'] + 1 + place}]"
 
@@ -143,7 +156,7 @@ def _swap_fixes(script: Script) -> list[Fix]:
     return [fix for fix in script.fixes.values() if fix.style in SWAP_STYLES]
 
 
-def _with_partner(fix: Fix, script: Script) -> list[str]:
+def _list_paired_types(fix: Fix, script: Script) -> list[str]:
     """The types of a fix, without those that its keyword `pairs` leaves out."""
     words = values_of(fix, "pairs")
     pairs = zip(words[::3], words[1::3], words[2::3], strict=False)
@@ -172,13 +185,13 @@ def is_canonical_swap(fix: Fix) -> bool:
 
 
 def list_swaps(script: Script) -> frozenset[Words]:
-    """Return the canonical swaps of a run, without their seeds and rates."""
+    """Return the canonical swap fixes as (style, group, *arguments), without seeds and rates."""
     fixes = filter(is_canonical_swap, script.fixes.values())
     return frozenset((x.style, x.group, *x.moved_atoms) for x in fixes)
 
 
 def mark_cycles(tables: Sequence[ThermoTable]) -> list[ThermoTable]:
-    """Return the tables, of which those whose swaps take turns have one `Script.cycle`."""
+    """Give one `Script.cycle` to consecutive tables whose swap fixes alternate; return all."""
     if len({list_swaps(x.script) for x in tables}) < 2:
         return [*tables]
     marked = []

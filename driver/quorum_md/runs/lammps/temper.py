@@ -25,7 +25,7 @@ from .log import ThermoTable, read_log, with_scripts
 from .script import MODEL, Script, Words, number_of
 
 _TEMPERS = ("temper", "temper/npt")
-_AMBIENT = 2.0  # a pressure in bar or atm
+_NEGLIGIBLE_PRESSURE = 2.0  # in bar or atm
 
 
 class Ladders:
@@ -63,8 +63,11 @@ class Ladders:
     def gather(self, temperature_K: float | None) -> tuple[list[list[ThermoTable]], list[str], str]:
         """Replace the logs of replicas by their rows at one temperature.
 
-        The default is the first temperature of the replica that was given. Returns the logs, notes,
-        and the path of the main log ("" if there was no `temper`).
+        Args:
+            temperature_K: with None, the initial temperature of the replica whose log was given.
+
+        Returns:
+            The tables of each log, notes, and the path of the main log ("" without `temper`).
         """
         notes: list[str] = []
         merged = [ladder.merge(temperature_K, notes) for ladder in self._ladders.values()]
@@ -87,9 +90,14 @@ class Ladders:
 
 
 def judge_exchanges(script: Script, commands: Sequence[Words]) -> Iterator[Reason]:
-    """Find what `temper` leaves out when it exchanges temperatures, given the commands so far.
+    """Yield a reason for each part of the ensemble that the exchanges of `temper` ignore.
 
-    It changes the temperature of one fix, and decides by PotEng alone; `temper/npt` adds PV.
+    `temper` changes the temperature of only one fix, and decides by PotEng alone; `temper/npt` adds
+    PV.
+
+    Args:
+        script: settings of the averaged run.
+        commands: all commands up to that run; the last `temper` among them is checked.
     """
     command = next((x for x in reversed(commands) if x[0] in _TEMPERS and len(x) > 4), None)
     if command is None:
@@ -109,7 +117,7 @@ def judge_exchanges(script: Script, commands: Sequence[Words]) -> Iterator[Reaso
     pressure = script.ensemble.pressure
     used = number_of("".join(command[7:8]), {}) if command[0] == "temper/npt" else 0.0
     # at ambient pressure, the work is negligible
-    if pressure is not None and used is not None and abs(pressure - used) > _AMBIENT:
+    if pressure is not None and used is not None and abs(pressure - used) > _NEGLIGIBLE_PRESSURE:
         fact = (
             f"`{command[0]}` decides with the pressure {used:g}, but the barostat has {pressure:g}"
         )
@@ -204,7 +212,10 @@ class _Ladder:
         return tables
 
     def _sort(self, place: int, n_tempers: int) -> "_SortedRows":
-        """Sort the tables at a place in all logs by the last of some `temper` commands."""
+        """Sort by state the rows of the table at index `place` in the logs of all replicas.
+
+        The states follow from `temper` command number `n_tempers`, from 1; 0 means no exchanges.
+        """
         if (place, n_tempers) not in self._sorted:
             tables = {k: log[place] for k, log in enumerate(self.logs) if place < len(log)}
             exchanges = self._exchanges[n_tempers - 1] if n_tempers else None

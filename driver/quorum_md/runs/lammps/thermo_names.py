@@ -18,7 +18,7 @@ _CLOCKS = tuple(
     "Ndanger".split()
 )
 # field of `ColumnRoles` for a compute, by the first part of its style
-_DEPEND = {
+_ROLE_OF_COMPUTE = {
     **dict.fromkeys(("temp", "ke"), "momenta"),
     **dict.fromkeys(("pressure", "stress", "heat"), "forces"),
     **dict.fromkeys(
@@ -40,7 +40,7 @@ ALIASES = {
 
 
 def unit_of(name: str, script: Script) -> str:
-    """Unit of a column; "" if it is not known."""
+    """Return the unit of the thermo column `name` under these settings; "" if it is unknown."""
     system, base = script.factors, name.split("[")[0]
     if base == script.members or name in script.member_columns:
         return system.energy
@@ -58,7 +58,10 @@ def unit_of(name: str, script: Script) -> str:
 
 
 def vocabulary(script: Script) -> ColumnRoles:
-    """Sort the columns of a log by their meaning; those of computes and fixes by their styles."""
+    """Assign roles to the thermo keywords, and to computes and fixes according to their styles.
+
+    `columns.roles_of` extends the result to the variables and averages that use these columns.
+    """
     lists = {
         "positions": [*_POSITIONS],
         "with_driving": ["TotEng", "Enthalpy", "Econserve", DRIVING],
@@ -71,7 +74,7 @@ def vocabulary(script: Script) -> ColumnRoles:
     own = "positions" if script.is_external(script.members) else "with_members"
     lists[own] += ["E_pair", "E_vdwl"]
     for name, (style, *args) in script.all_computes.items():
-        kind = _DEPEND.get(style.split("/")[0])
+        kind = _ROLE_OF_COMPUTE.get(style.split("/")[0])
         if style == "pair" and not " ".join(args).startswith("quorum"):
             kind = "positions"
         if kind:
