@@ -41,7 +41,7 @@ _SEMI_GRAND = Bias("the chemical potential of `mc`", "", False)
 
 
 def find_input(path: PathLike) -> Path | None:
-    """Return the run.in that a file is, or that has written it; None for any other file."""
+    """Return the run.in beside a thermo or observer file, or `path` if it is run.in; else None."""
     own = Path(path).with_name(INPUT)
     is_own = re.fullmatch(r"run\.in|(observer\d*|(remd_(npt_)?)?thermo)\.out", Path(path).name)
     return own if is_own and own.is_file() else None
@@ -58,8 +58,10 @@ def load_runs(
     """Read the last canonical run of a run.in, or all states of its replica exchange.
 
     Args:
+        path: the run.in, beside which the outputs lie.
         each: "temperature" or "pressure" gives the last run at each, and "state" gives every run.
-        temperature_K, numbers: choose among the runs; these count from 1.
+        temperature_K: keeps only the runs at this temperature.
+        numbers: keeps only these `run` commands, counted from 1.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
     """
     stages = read_stages(path)
@@ -138,7 +140,7 @@ def _make_run(
     rows: dict[int, tuple[Integers, Array]],
     stages: Sequence[Stage],
 ) -> Run:
-    """Return the rows of consecutive stages of one state, without those of another kind."""
+    """Join consecutive stages of one state, back to the last change in the shape of their rows."""
     last = group[-1]
     shape = rows[last.number][1].shape[1:]
     group = [*takewhile(lambda x: rows[x.number][1].shape[1:] == shape, group[::-1])][::-1]
@@ -147,11 +149,11 @@ def _make_run(
     cells_A = outputs.split_cells(values[:, 0], path)
     columns = [*outputs.list_columns(values[:, 0], path), *outputs.list_edges(cells_A)]
     tables.check_finite(path, steps, values[:, :, 2], "an energy")
-    run = _describe(path, last, columns, steps, values[:, :, 2])
+    run = _build_run(path, last, columns, steps, values[:, :, 2])
     if not run.n_atoms:
-        run = replace(
-            run, n_atoms=round(values[0, 0, 1] / thermal_energy_eV(1.5 * values[0, 0, 0]))
-        )
+        kinetic_eV = values[0, 0, 1]
+        temperature_K = values[0, 0, 0]
+        run = replace(run, n_atoms=round(kinetic_eV / thermal_energy_eV(1.5 * temperature_K)))
     if last.ensemble.is_isotropic and not is_made_of_cubes(cells_A[-1]):
         run = replace(run, traits=run.traits | {Trait.FIXED_SHAPE})
     if values.shape[1] > 1:
@@ -161,10 +163,10 @@ def _make_run(
     return _add_swaps(run, path, group, stages) if last.find("mc") else run
 
 
-def _describe(
+def _build_run(
     path: Path, stage: Stage, columns: list[Column], steps: Integers, energies_eV: Array
 ) -> Run:
-    """Return rows with the settings of their stage."""
+    """Build a run from its columns and energies, with the settings of their stage."""
     ensemble = stage.ensemble
     n_atoms, is_open = _read_model(path.with_name("model.xyz"), stage)
     is_held = stage.find("fix") is not None
@@ -247,7 +249,8 @@ def _read_exchange(path: Path, stage: Stage) -> list[Run]:
     # other rows come at irregular steps
     stride = int(words[words.index("exchange") + 1])
     dump = stage.find("dump_xyz")
-    stride = int(dump[2]) if dump and int(dump[2]) % stride else stride
+    if dump and int(dump[2]) % stride:
+        stride = int(dump[2])
     rows = rows[(rows[:, 0] % stride == 0) & (rows[:, 0] > 0)]
     steps = tables.whole_numbers(file, "step", rows[:, 0])
     labels, energies_eV, volumes_A3 = (rows[:, k::3] for k in (1, 2, 3))
@@ -270,7 +273,7 @@ def _read_exchange(path: Path, stage: Stage) -> list[Run]:
             Column(_ROLES.volume, "angstrom3", volumes_A3[own, replicas]),
             Column(REPLICA, "", replicas.astype(float)),
         ]
-        run = _describe(path, stage, columns, steps, columns[0].values[:, None])
+        run = _build_run(path, stage, columns, steps, columns[0].values[:, None])
         runs.append(
             replace(
                 run,

@@ -13,9 +13,23 @@ from ..support import UNKNOWN, Unsupported
 
 Words = tuple[str, ...]
 EDGES = "xyz"
-_LASTING = ("potential", "potential_mode", "dftd3", "kspace", "replicate")  # for all later runs
+_PERSISTENT_KEYWORDS = (
+    "potential",
+    "potential_mode",
+    "dftd3",
+    "kspace",
+    "replicate",
+)  # for all later runs
 _NEW_STATE = ("change_box", "minimize")
-_UNDERSTOOD = (*_LASTING, *_NEW_STATE, "ensemble", "time_step", "mc", "multi_replica", "fix")
+_UNDERSTOOD = (
+    *_PERSISTENT_KEYWORDS,
+    *_NEW_STATE,
+    "ensemble",
+    "time_step",
+    "mc",
+    "multi_replica",
+    "fix",
+)
 _HARMLESS = ("velocity", "correct_velocity", "active", "dump_", "compute")  # or their beginnings
 _DRIVING = ("compute_hnemd", "compute_hnema", "compute_hnemdec")
 _LANGEVIN = ("nvt_lan", "nvt_bao")
@@ -51,6 +65,7 @@ class Stage:
 
     @property
     def ensemble(self) -> Ensemble:
+        """The ensemble that this stage samples, or one whose `problem` says why there is none."""
         style, *words = self.find("ensemble") or ("no ensemble",)
         swaps = self.find("mc")
         if style not in _CANONICAL or (swaps and swaps[0] == "gcmc"):
@@ -74,7 +89,7 @@ class Stage:
 
     @property
     def settings(self) -> tuple[object, ...]:
-        """All that two runs of one state share."""
+        """The settings that must be equal for two stages to be joined into one run."""
         acting = [x for x in self.commands if not _is_harmless(x[0]) and x[0] not in _NEW_STATE]
         others = sorted(x for x in acting if x[0] not in ("time_step", "ensemble"))
         return self.timestep_fs, self.ensemble, others
@@ -111,7 +126,7 @@ def _read_rescaling(kelvin: float, numbers: Sequence[float]) -> Ensemble:
     names = ["xyz"] if n_given == 1 else [*EDGES, *_SHEARS][:n_given]
     triples = zip(names, numbers, numbers[n_given:], strict=False)
     stresses_GPa = {name: x for name, x, modulus in triples if modulus <= _UNCOUPLED_GPA}
-    return _under_stress(kelvin, stresses_GPa, n_given == 1)
+    return _make_stressed_ensemble(kelvin, stresses_GPa, n_given == 1)
 
 
 def _read_mttk(kelvin: float, words: Sequence[str]) -> Ensemble:
@@ -122,10 +137,12 @@ def _read_mttk(kelvin: float, words: Sequence[str]) -> Ensemble:
             if first != last:
                 return Ensemble(problem=f"its pressure goes from {first:g} to {last:g} GPa")
             stresses_GPa[word if word in (*EDGES, *_SHEARS) else "xyz"] = first
-    return _under_stress(kelvin, stresses_GPa, "iso" in words or "xyz" in words)
+    return _make_stressed_ensemble(kelvin, stresses_GPa, "iso" in words or "xyz" in words)
 
 
-def _under_stress(kelvin: float, stresses_GPa: dict[str, float], is_isotropic: bool) -> Ensemble:
+def _make_stressed_ensemble(
+    kelvin: float, stresses_GPa: dict[str, float], is_isotropic: bool
+) -> Ensemble:
     normal = {name: x for name, x in stresses_GPa.items() if name not in _SHEARS}
     is_hydrostatic = len({*normal.values()}) == 1 and not any(map(stresses_GPa.get, _SHEARS))
     pressure_GPa = next(iter(normal.values())) if is_hydrostatic else None
@@ -133,7 +150,11 @@ def _under_stress(kelvin: float, stresses_GPa: dict[str, float], is_isotropic: b
 
 
 def read_stages(path: PathLike) -> list[Stage]:
-    """Return the runs of a run.in; raises `QuorumError` if it has none, or cannot be read."""
+    """Read a run.in into one `Stage` for each command `run`.
+
+    Raises:
+        QuorumError: the file cannot be read, or has no `run`.
+    """
     stages: list[Stage] = []
     commands: list[Words] = []
     time_fs = 0.0
@@ -148,6 +169,7 @@ def read_stages(path: PathLike) -> list[Stage]:
                 commands.append(words)
                 continue
             stage = Stage(len(stages) + 1, time_fs, int(words[1]), timestep_fs, (*commands,))
+            # parse the numbers now, so that an error can name the line
             _ = stage.ensemble, [*stage.list_unsupported()]
         except (ValueError, IndexError) as error:
             raise QuorumError(
@@ -156,7 +178,7 @@ def read_stages(path: PathLike) -> list[Stage]:
             ) from error
         stages.append(stage)
         time_fs += stage.n_steps * timestep_fs
-        commands = [x for x in commands if x[0] in (*_LASTING, "ensemble")]
+        commands = [x for x in commands if x[0] in (*_PERSISTENT_KEYWORDS, "ensemble")]
     if not stages:
         raise QuorumError(f"{path}: has no command `run`; give the run.in that GPUMD has run")
     return stages

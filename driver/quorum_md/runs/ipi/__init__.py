@@ -132,21 +132,24 @@ def load_run(
     if inputs.exchange:
         record = Path(properties).with_name(Path(inputs.exchange).name)
         exchanges = outputs.read_states(record)
-    runs, n_rows, ours = list[Run](), 0, own.prefix
+    runs: list[Run] = []
+    n_rows = 0
+    own_prefix = own.prefix
     # i-PI exchanges temperatures, pressures and weights, and leaves the forces
-    alike = [x for x in inputs.systems if x.forces == own.forces and x.prefix != ours]
+    alike = [x for x in inputs.systems if x.forces == own.forces and x.prefix != own_prefix]
     for system in (own, *alike):
         files, rows = [properties, *paths], table
         if runs:  # the files of another replica lie beside the first one's
             exchanged = record is not None and (exchanges or len(runs[0].steps) < n_rows)
             files = [
-                p.with_name(system.prefix + p.name.removeprefix(ours)) for p in map(Path, files)
+                p.with_name(system.prefix + p.name.removeprefix(own_prefix))
+                for p in map(Path, files)
             ]
-            if not (all_replicas and ours and exchanged and all(map(os.path.exists, files))):
+            if not (all_replicas and own_prefix and exchanged and all(map(os.path.exists, files))):
                 continue
             rows = outputs.read_properties(files[0])
         run = _read(rows, files[1:], system, state, inputs, reference, committee_unit, ratio)
-        runs.append(_in_state(run, system, state, inputs, record, exchanges))
+        runs.append(_select_state_frames(run, system, state, inputs, record, exchanges))
         n_rows += len(run.steps)
     notes = list(runs[0].notes)
     run = interleaved([run for run in runs if len(run.steps)] or runs[:1])
@@ -172,8 +175,8 @@ def load_run(
         if own.has_atomswap and not sampling.learned_at:
             of_swaps = Path(properties).parent / inputs.file(inputs.swaps, own).name
             sampling = replace(sampling, learned_at=read_end_of_learning(of_swaps))
-        if ours and len(runs) == 1:
-            prefixes = dict.fromkeys((ours, *(x.prefix for x in inputs.systems if x.prefix)))
+        if own_prefix and len(runs) == 1:
+            prefixes = dict.fromkeys((own_prefix, *(x.prefix for x in inputs.systems if x.prefix)))
             sampling = replace(sampling, prefixes=tuple(prefixes))
         run = replace(run, swapping=own.swapping, swaps=swaps, sampling=sampling)
         run = replace(run, named_trajectories=tuple(map(str, inputs.list_trajectories(own))))
@@ -212,7 +215,7 @@ def _check_columns(table: Table, inputs: IpiInput, name: str) -> None:
 
 
 def _state(table: Table, own: IpiSystem, inputs: IpiInput, kelvin: float | None) -> IpiSystem:
-    """The state to average over: the one at the temperature given, or of the file's system."""
+    """Choose the state to average over: that at `kelvin` if given, or else the file's own."""
     stated = table.column(_TEMPERATURE).values if table.has(_TEMPERATURE) else np.zeros(0)
     if kelvin is not None:
         target_K = positive_temperature(kelvin)
@@ -249,7 +252,10 @@ def _read(
     committee_unit: str,
     ratio: int | None,
 ) -> Run:
-    """All rows of one properties file, in whichever state, with their member energies."""
+    """Build a run from all rows of one properties file, in any state, and their member energies.
+
+    `own` is the system that wrote the file, and `state` the state that will be averaged.
+    """
     assert state.temperature_K is not None
     paths = tuple(map(str, committee))
     stated = _find_steps(table, own.timestep_fs)
@@ -309,7 +315,7 @@ def _read(
 
 
 def states_linear_members(path: str) -> bool:
-    """True if the header of a properties file says that the members are from all weights."""
+    """Return whether the header of a properties file states members of the kind `ALL_WEIGHTS`."""
     header = takewhile(lambda line: line.lstrip().startswith("#"), tables.text_lines(path, "i-PI"))
     return any(STATEMENT + ALL_WEIGHTS in line for line in header)
 
@@ -333,7 +339,7 @@ def _place_of_step(table: Table) -> int | None:
     return sum(int(np.prod(x.values.shape[1:])) for x in table.columns[: names.index("step")])
 
 
-def _in_state(
+def _select_state_frames(
     run: Run,
     own: IpiSystem,
     state: IpiSystem,
@@ -341,8 +347,10 @@ def _in_state(
     record: Path | None,
     exchanges: tuple[list[str], Integers, Integers] | None,
 ) -> Run:
-    """Frames of a file that were sampled in a state, with a column `REPLICA` if it is known."""
-    table, chosen, replicas = run.table, np.ones(len(run.steps), dtype=bool), None
+    """Keep the frames that were sampled in `state`, and add a column `REPLICA` if it is known."""
+    table = run.table
+    chosen = np.ones(len(run.steps), dtype=bool)
+    replicas = None
     if record is not None and own in inputs.systems:
         index = inputs.systems.index(own)
         if exchanges:
@@ -385,7 +393,7 @@ def _in_state(
 def _files(
     inputs: IpiInput, properties: PathLike | None, committee: list[PathLike]
 ) -> tuple[PathLike, list[PathLike]]:
-    """Properties and committee files: those given, or those that the input names."""
+    """Return the properties and committee files: those given, or those that the input names."""
     if properties is not None and committee:
         return properties, committee
     if not inputs.path:
@@ -414,7 +422,7 @@ def _files(
     return properties, [*sorted(beads)]
 
 
-_LAST_DIGIT_EV = 1e-8 * HARTREE_EV  # of extras
+_LAST_DIGIT_EV = 1e-8 * HARTREE_EV  # last printed digit of the extras files
 
 
 def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force]) -> Run:
@@ -461,7 +469,7 @@ def _has_baseline(model: Path, n_members: int) -> bool:
 
 
 def _without_members(run: Run) -> Run:
-    """Return a run with its potential alone, as each bead has given the members another weight."""
+    """Drop the members from a run, because each bead has given them a different weight."""
     note = (
         "there is no model error, as each bead weighs the baseline by itself; give the <force> of "
         "the committee nbeads='1'"
@@ -487,8 +495,12 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
         driving = driving * baseline**2 / (baseline**2 + run.energies_eV.var(axis=1, ddof=1))
     allowed = 0.1 * ALLOWED_KT * run.kT_eV + RELATIVE_DIGITS * float(np.abs(potential_eV).max())
     # a weighted baseline adds another energy than the mean of its members
-    folder, K, hint = Path(path).parent, members.shape[1], ""
-    weighted = [x for x in owners if x.is_driven_by_member or _has_baseline(folder / x.model, K)]
+    folder = Path(path).parent
+    n_members = members.shape[1]
+    hint = ""
+    weighted = [
+        x for x in owners if x.is_driven_by_member or _has_baseline(folder / x.model, n_members)
+    ]
     likely = weighted[:1] or owners
     parts = [run.table.energy_eV(force.part) for force in likely if run.table.has(force.part)]
     if likely and len(forces) > 1 and baseline is None:

@@ -36,7 +36,12 @@ _MARK = "# quorum: notice 1: "
 
 
 def format_notice(subject: str, content: Mapping[str, str]) -> str:
-    """Return the line of a notice, in ASCII."""
+    """Format a notice as an ASCII comment line for a properties file.
+
+    Args:
+        subject: the kind of notice, such as "client", "state" or "doubt".
+        content: its further fields, which are written as JSON.
+    """
     return f"{_MARK}{json.dumps({'subject': subject, **content})}\n"
 
 
@@ -49,18 +54,18 @@ def _read_file(path: PathLike) -> Iterator[dict[str, str]]:
     for _, text in text_blocks(path, "i-PI"):
         for line in text.split("\n") if _MARK in text else ():
             if line.startswith(_MARK):
-                with suppress(ValueError):  # a killed run has cut it short, and the next repeats it
+                with suppress(ValueError):  # cut short by a killed run; the restart repeats it
                     yield json.loads(line.removeprefix(_MARK))
 
 
 def format_doubt(reason: Reason) -> str:
-    """Return the notice of a reason against all results of a run."""
+    """Format a notice with a reason to doubt all results of a run."""
     parts = {"kind": reason.kind.value, "fact": reason.fact, "advice": reason.advice}
     return format_notice("doubt", parts | {"level": reason.level})
 
 
 def judge_states(notices: Iterable[Mapping[str, str]], first_step: int) -> list[Reason]:
-    """Return a reason if a restart after a step has changed the temperature or the pressure."""
+    """Return a reason if a restart at or after `first_step` changed temperature or pressure."""
     starts = [x for x in notices if x["subject"] == "state"]
     for before, after in reversed([*pairwise(starts)]):
         if before["state"] != after["state"] and int(after["step"]) >= first_step:
@@ -86,35 +91,46 @@ def list_doubts(notices: Iterable[Mapping[str, str]]) -> list[Reason]:
 MODEL_KEY = "quorum_model"
 _MODEL = re.compile(r"(.*), SHA-256 (\w*), .*")
 _STEP = re.compile(rf"\s*#EXTRAS\({MODEL_KEY}\)# Step:\s*(\d+)")
-_OUTSIDE = "; outside the data: "  # between the model and the finding of its alarm
+_OUTSIDE = "; outside the data: "  # between the model and its extrapolation warning
 _FEWEST_FRAMES = 10
 _FEWEST_INDEPENDENT = 50
-_GAP = 6.0  # width of an empty range of energies, in standard deviations of those beside it
+_GAP_IN_DEVIATIONS = (
+    6.0  # width of an empty range of energies, in standard deviations of those beside it
+)
 _JUMP = 100.0  # of the conserved energy, over the lower quartile of its changes
 _ROUNDING = 1e-6  # relative, for models in single precision
 
 
 def name_model(name: str, digest: str, conditions: str) -> str:
-    """Return the value of `MODEL_KEY`, in ASCII."""
+    """Return the ASCII text with which a client identifies its model under `MODEL_KEY`.
+
+    Args:
+        name: path of the model file, of which only the file name is kept.
+        digest: SHA-256 of that file.
+        conditions: settings of the client that must also agree for two models to count as equal.
+    """
     return f"{ascii(os.path.basename(name))[1:-1]}, SHA-256 {digest}, {conditions}"
 
 
 def mark_outside(value: str, finding: str) -> str:
-    """Return the value of `MODEL_KEY` for a run that is outside the data of its model."""
+    """Append the extrapolation warning `finding` to a text from `name_model`, in ASCII."""
     return value + _OUTSIDE + finding.replace("Å", "Angstrom").encode("ascii", "replace").decode()
 
 
 def identify_model(value: str) -> str:
-    """Return the part of a value of `MODEL_KEY` that is equal for copies of a model."""
+    """Return the digest and conditions in a text from `name_model`, equal for model copies."""
     return value.partition(_OUTSIDE)[0].rpartition(", SHA-256 ")[2]
 
 
 def add_findings(
     run: Run, forces: Sequence[Force], committee_unit: str, systems: Sequence[IpiSystem]
 ) -> Run:
-    """Return a run with the models of its clients, and with the doubts that i-PI's files raise.
+    """Add to a run the models that its clients served, and the doubts that i-PI's files raise.
 
-    `forces` are those of the run, and `systems` all of its input.
+    Args:
+        forces: the forces of the run's system.
+        committee_unit: energy unit of the files with the member energies.
+        systems: all systems of the input.
     """
     notices = read_notices(run.table.files)
     doubts = [*list_doubts(notices), *judge_states(notices, int(run.steps[0]))]
@@ -132,7 +148,7 @@ def add_findings(
             "if so, run again with one; `quorum i-pi` compares them, and plain i-PI names them in "
             f"<trajectory extra_type='{MODEL_KEY}'> extras"
         )
-        for sign in list(_list_signs(run, committee_unit))[:1]:
+        for sign in list(_list_signs_of_several_models(run, committee_unit))[:1]:
             fact = f"{sign}, as if clients had served different models"
             doubts.append(Reason(Kind.OTHER_POTENTIAL, fact, advice))
         if not notices:  # `quorum i-pi` has compared all clients that name their model
@@ -206,7 +222,7 @@ def _read_models(path: Path) -> dict[int, str]:
     return models
 
 
-def _list_signs(run: Run, committee_unit: str) -> Iterator[str]:
+def _list_signs_of_several_models(run: Run, committee_unit: str) -> Iterator[str]:
     """Yield the features of the energies that one model cannot cause."""
     if len(run.steps) < _FEWEST_FRAMES:
         return
@@ -229,7 +245,7 @@ def _list_signs(run: Run, committee_unit: str) -> Iterator[str]:
         changes_eV = np.abs(np.diff(mean_eV))[is_one_chain]
         k = int(jumps_eV.argmax())
         is_jump = jumps_eV[k] > max(_JUMP * np.quantile(jumps_eV, 0.25), run.kT_eV, least_eV)
-        if is_jump and changes_eV[k] > jumps_eV[k] / 2 - _GAP * np.median(changes_eV):
+        if is_jump and changes_eV[k] > jumps_eV[k] / 2 - _GAP_IN_DEVIATIONS * np.median(changes_eV):
             step = run.steps[1:][is_one_chain][k]
             yield f"the conserved energy jumps by {jumps_eV[k]:.3g} eV before step {step}"
     elif not run.exchange and has_two_groups:
@@ -245,14 +261,23 @@ def _read_bead(run: Run, path: str, unit: str) -> Array:
 
 
 def are_unequal(differences_eV: Array, least_eV: float) -> bool:
-    """Return whether a column of (n, m) differences keeps away from 0, on one side or on both."""
+    """Return whether any column of energy differences stays away from 0, on one side or both.
+
+    Args:
+        differences_eV: shape (n_frames, n_columns).
+        least_eV: offsets and gaps up to this size are ignored.
+    """
     if len(differences_eV) < _FEWEST_FRAMES:
         return False
     for column in differences_eV.T:
         variance = variance_of_mean(column)
         # the error of a short series is too uncertain for a test
         is_long = _FEWEST_INDEPENDENT * variance < column.var()
-        limit_eV = max(_GAP * np.sqrt(variance), column.std() / 4) if is_long else 3 * column.std()
+        limit_eV = (
+            max(_GAP_IN_DEVIATIONS * np.sqrt(variance), column.std() / 4)
+            if is_long
+            else 3 * column.std()
+        )
         if abs(column.mean()) > max(limit_eV, least_eV):
             return True
         if _has_gap(np.append(np.abs(column), np.zeros(_FEWEST_FRAMES)), least_eV):
@@ -267,4 +292,4 @@ def _has_gap(values_eV: Array, least_eV: float) -> bool:
     gaps_eV = np.diff(ordered_eV)[n_least - 1 : 1 - n_least]
     k = n_least + int(gaps_eV.argmax())
     spread_eV = max(ordered_eV[:k].std(), ordered_eV[k:].std())
-    return bool(gaps_eV.max() > max(_GAP * spread_eV, least_eV))
+    return bool(gaps_eV.max() > max(_GAP_IN_DEVIATIONS * spread_eV, least_eV))

@@ -104,7 +104,11 @@ _UNSET = ("", "0", "false", "[]")  # a RESTART has fields with these values
 
 
 def find_unsupported(element: Element, skipped: tuple[str, ...] = ()) -> Iterator[Unsupported]:
-    """Find the unsupported and unknown settings within an element, except in `skipped` children."""
+    """Yield the unsupported and unknown settings in an XML element of i-PI's input.
+
+    Args:
+        skipped: tags of the direct children that are not examined.
+    """
     tag = element.tag
     for name, value in element.items():
         if name == "mode" and value:

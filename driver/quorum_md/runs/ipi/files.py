@@ -101,14 +101,14 @@ class IpiInput:
         return names[0] if len(names) == 1 else None
 
     def system_of(self, file: PathLike) -> IpiSystem:
-        """The system that wrote a file, by the prefix of its name; `IpiSystem()` if unknown."""
+        """Find the system that wrote a file by the prefix of its name; `IpiSystem()` if unknown."""
         own = [s for s in self.systems if s.prefix and Path(file).name.startswith(s.prefix + "_")]
         if own:
             return max(own, key=lambda system: len(system.prefix))
         return self.systems[0] if len(self.systems) == 1 else IpiSystem()
 
     def n_atoms(self, system: IpiSystem) -> int | None:
-        """Number of atoms in the trajectory of a system; None without a trajectory."""
+        """Read the number of atoms from the trajectory of a system; None without a trajectory."""
         for trajectory in self.list_trajectories(system):
             with open(trajectory, "rb") as lines:
                 first = lines.readline().strip()
@@ -123,7 +123,7 @@ class IpiInput:
         return [own[0] for own in files if own]
 
     def file(self, name: str, system: IpiSystem) -> Path:
-        """Path of an output of a system, beside the input."""
+        """Return the path of the output `name` of a system, with its prefix, beside the input."""
         return Path(self.path).parent / (f"{system.prefix}_{name}" if system.prefix else name)
 
 
@@ -197,7 +197,7 @@ def _file_of(task: str, content: str) -> str:
 
 
 def system_elements(root: Element) -> list[Element]:
-    """All <system> of a <simulation>, with those that a <system_template> makes."""
+    """Return each <system> of the <simulation> `root`, including instances of templates."""
     systems: list[Element] = []
     for element in root:
         systems += [element] if element.tag == "system" else _instances(element)
@@ -210,7 +210,8 @@ def _instances(template: Element) -> list[Element]:
     if template.tag != "system_template" or pattern is None:
         return []
     labels = read_words(last(template, "labels"))
-    text, systems = ElementTree.tostring(pattern, encoding="unicode"), []
+    text = ElementTree.tostring(pattern, encoding="unicode")
+    systems = []
     for instance in template.findall("instance"):
         words, filled = read_words(instance), text
         if len(words) != len(labels):
@@ -223,6 +224,7 @@ def _instances(template: Element) -> list[Element]:
 
 
 def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
+    """Read the settings of one <system>; `force_fields` has the <ff…> elements by their names."""
     ensemble = last(element, "ensemble")
     motions = _flattened(last(element, "motion"))
     modes = [motion.get("mode", "") for motion in motions]
@@ -232,11 +234,11 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         if mode.endswith("dynamics") and (inner := motion.find(mode)) is not None
     ]
     ensembles = [part.get("mode") or "nve" for part in dynamics]
-    timesteps = [_quantity(part, "timestep", "time") or ATOMIC_TIME_FS for part in dynamics]
+    timesteps = [_read_quantity(part, "timestep", "time") or ATOMIC_TIME_FS for part in dynamics]
     others = [mode for mode in modes if mode and mode not in (*_SAMPLING, *_RAMPS)]
     fields = [force.get("forcefield", "") for force in element.findall("forces/force")]
     problem = f"<motion mode='{others[0]}'> samples no ensemble" if others else ""
-    heated = [*map(_is_heated, dynamics)]
+    heated = [*map(_has_thermostat, dynamics)]
     isolated = [mode == "nve" or not bath for mode, bath in zip(ensembles, heated, strict=True)]
     if ensembles and all(isolated) and not {"atomswap", "alchemy"} & set(modes):
         without = " without a <thermostat>" if ensembles[0] != "nve" else ""
@@ -262,7 +264,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     swapping = [name for x in swaps for name in read_words(last(x, f"{x.get('mode')}/names"))]
     return IpiSystem(
         element.get("prefix", ""),
-        _quantity(ensemble, "temperature", "temperature"),
+        _read_quantity(ensemble, "temperature", "temperature"),
         sum(timesteps) or None,
         n_beads,
         _pressure(ensemble, "nst" in ensembles),
@@ -274,7 +276,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         next(iter(doubts), None),
         *_damping(dynamics),
         frozenset(traits),
-        _n_held(motions),
+        _count_fixed_degrees(motions),
         tuple(dict.fromkeys(swapping)),
         _describe_sampling(element, modes, dynamics).add_unsupported(
             _find_direct_forces(element, force_fields)
@@ -303,7 +305,11 @@ def _describe_sampling(system: Element, modes: list[str], dynamics: list[Element
     unsupported = [*find_unsupported(system)]
     for part in (x for x in dynamics if x.get("splitting") == "baoab"):
         barostat = last(part, "barostat")
-        if barostat in barostats and read_words(last(barostat, "hfix")) and _is_heated(barostat):
+        if (
+            barostat in barostats
+            and read_words(last(barostat, "hfix"))
+            and _has_thermostat(barostat)
+        ):
             fact = "with splitting='baoab', the thermostat of the barostat moves what <hfix> holds"
             unsupported.append(Unsupported("hfix", fact))
     for motion in (x for x in system.iter("motion") if x.get("mode") == "alchemy"):
@@ -318,15 +324,15 @@ def _describe_sampling(system: Element, modes: list[str], dynamics: list[Element
     ).add_unsupported(unsupported)
 
 
-def _is_heated(element: Element) -> bool:
+def _has_thermostat(element: Element) -> bool:
     """Return whether there is a thermostat within an element."""
     return any(bath.get("mode") for bath in element.iter("thermostat"))
 
 
-def _n_held(motions: list[Element]) -> float:
-    """The degrees of freedom that i-PI counts as held: those that all motions hold.
+def _count_fixed_degrees(motions: list[Element]) -> float:
+    """Count the degrees of freedom that i-PI treats as fixed: those that all motions fix.
 
-    NaN if the input names a file for them.
+    The result is NaN if the input names a file for them.
     """
     held, holds_centre = [], []
     for motion in motions:
@@ -345,7 +351,7 @@ def _n_held(motions: list[Element]) -> float:
 def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
     """`damped` and `damping_time_fs` of `IpiSystem`, without the thermostat of a barostat."""
     times_fs = [
-        (_quantity(bath, "tau", "time") or 0.0) if bath.get("mode") in _WHITE_NOISE else 0.0
+        (_read_quantity(bath, "tau", "time") or 0.0) if bath.get("mode") in _WHITE_NOISE else 0.0
         for part in dynamics
         for outer in part.findall("thermostat")
         for bath in _flattened(outer)
@@ -362,7 +368,9 @@ def _traits_of(dynamics: Element, n_beads: int) -> Iterator[Trait]:
     if n_beads > 1 and baths and all(map(_spares_inner_modes, baths)):
         yield Trait.COLD_INNER_MODES
     for bath in baths:
-        if any(read_numbers(last(bath, "C"))) or _quantity(bath, "pile_centroid_t", "temperature"):
+        if any(read_numbers(last(bath, "C"))) or _read_quantity(
+            bath, "pile_centroid_t", "temperature"
+        ):
             yield Trait.MODE_TEMPERATURES
 
 
@@ -385,7 +393,7 @@ def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Forc
         weight = 1.0 if summed else weight
         baseline = None
         if field.tag == "ffcommittee" and read_own_text(last(field, "baseline_name")):
-            baseline = _quantity(field, "baseline_uncertainty", "energy")
+            baseline = _read_quantity(field, "baseline_uncertainty", "energy")
         part = f"pot_component({index})"
         column = part if field.tag == "ffplumed" else ""
         members = field.tag in _WITH_MEMBERS
@@ -394,8 +402,19 @@ def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Forc
         model = re.search(r"\bmodel\s*[:=]\s*([^\s,}]+)", read_own_text(last(field, "parameters")))
         stated = model[1] if model else ""
         driver = re.search(r"\bdriven_by\s*[:=]\s*\d", read_own_text(last(field, "parameters")))
-        flags = bool(driver), field.tag == "ffsocket", force.get("nbeads", "").strip() == "1"
-        yield Force(name, weight, members, column, baseline, summed, part, stated, *flags)
+        yield Force(
+            name=name,
+            weight=weight,
+            has_members=members,
+            bias_column=column,
+            baseline_eV=baseline,
+            summed=summed,
+            part=part,
+            model=stated,
+            is_driven_by_member=bool(driver),
+            has_clients=field.tag == "ffsocket",
+            is_on_centroid=force.get("nbeads", "").strip() == "1",
+        )
 
 
 def _bias(ensemble: Element) -> Iterator[str]:
@@ -410,7 +429,7 @@ def _bias(ensemble: Element) -> Iterator[str]:
 def _pressure(ensemble: Element, by_stress: bool) -> float | None:
     """Pressure in bar of an <ensemble>: its <pressure>, or its <stress> if that is isotropic."""
     if ensemble.find("stress") is None or (ensemble.find("pressure") is not None and not by_stress):
-        return _quantity(ensemble, "pressure", "pressure")
+        return _read_quantity(ensemble, "pressure", "pressure")
     stress = last(ensemble, "stress")
     unit_bar = ipi_unit("pressure", stress.get("units", "")) or 0
     tensor = unit_bar * np.reshape(read_numbers(stress), (3, 3))
@@ -419,7 +438,7 @@ def _pressure(ensemble: Element, by_stress: bool) -> float | None:
 
 
 def last(element: Element, path: str) -> Element:
-    """The last element of that name, which i-PI uses; an empty one if there is none."""
+    """Return the last match of the XML `path`, which i-PI uses; an empty element without any."""
     return [Element(path), *element.findall(path)][-1]
 
 
@@ -429,12 +448,15 @@ def _flattened(element: Element) -> list[Element]:
 
 
 def read_own_text(element: Element) -> str:
-    """Text of an element without that of its children."""
+    """Return the text of an XML element, without the text of its children."""
     return "".join([element.text or "", *(child.tail or "" for child in element)]).strip()
 
 
 def read_words(element: Element) -> list[str]:
-    """Words of an array such as "[ a, b ]"; none for an empty element."""
+    """Return the entries of an array such as "[ a, b ]"; none for an empty element.
+
+    Raises `ValueError` if the text is not such an array.
+    """
     text = read_own_text(element)
     if not text:
         return []
@@ -446,10 +468,11 @@ def read_words(element: Element) -> list[str]:
 
 
 def read_numbers(element: Element) -> list[float]:
+    """Return the numbers of an array such as "[ 1, 2.5 ]"; none for an empty element."""
     return [tables.number(word) for word in read_words(element)]
 
 
-def _quantity(parent: Element, tag: str, kind: str) -> float | None:
+def _read_quantity(parent: Element, tag: str, kind: str) -> float | None:
     """The number in a tag, in K, fs, eV or bar; None if it is missing, or i-PI's "unset"."""
     if parent.find(tag) is None:
         return None
@@ -465,8 +488,8 @@ def _quantity(parent: Element, tag: str, kind: str) -> float | None:
         return None
     if not math.isfinite(value) or (kind != "pressure" and value <= 0):
         raise ValueError(f"<{tag}>: got {value:g}, expected a positive number")
-    if kind == "temperature" and _without_unit(element) >= _HOTTEST:
-        raise ValueError(f"{_in_words(kind, element)}, and run it again")
+    if kind == "temperature" and _read_bare_number(element) >= _HOTTEST:
+        raise ValueError(f"{_describe_missing_unit(kind, element)}, and run it again")
     return value * factor
 
 
@@ -483,18 +506,29 @@ _HOTTEST = 10.0  # highest temperature of any run, in atomic units: 3·10⁶ K
 def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
     """Find the quantities of a <system> that probably lack their unit.
 
-    Returns for each a sentence that names the unit to write, and True if the value is impossible in
-    atomic units. `lightest` is the mass of the lightest particle, in electron masses.
+    Args:
+        lightest: mass of the lightest particle, in electron masses. Below `LIGHTEST_ATOM`, the
+            system is taken for a toy model and is not checked.
+
+    Returns:
+        For each quantity, a sentence that names the unit to write, and whether the value is
+            impossible in atomic units.
     """
     doubts: list[tuple[str, bool]] = []
 
     def judge(kind: str, element: Element, usual: float, impossible: float, least: bool) -> None:
-        """`usual` limits the usual values; `impossible` times beyond it, none is possible."""
-        value = _without_unit(element)  # -1 K stands for none
-        if (value := abs(value) if kind == "pressure" else value) > 0:
+        """Record a doubt if the value lies beyond the limit `usual`, in atomic units.
+
+        `least` says that this is a lower limit. A value beyond it by the factor `impossible` or
+        more is marked as impossible.
+        """
+        value = _read_bare_number(element)
+        if kind == "pressure":
+            value = abs(value)
+        if value > 0:  # -1 K stands for no temperature
             excess = usual / value if least else value / usual
             if excess > 1:
-                doubts.append((_in_words(kind, element), excess >= impossible))
+                doubts.append((_describe_missing_unit(kind, element), excess >= impossible))
 
     if lightest < LIGHTEST_ATOM:
         return []
@@ -507,7 +541,7 @@ def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
     # a RESTART has no <initialize>, and its times had their units once
     for dynamics in system.iter("dynamics") if system.find("initialize") is not None else ():
         judge("time", last(dynamics, "timestep"), 5.0, 100.0, least=True)
-        step = max(5.0, (_quantity(dynamics, "timestep", "time") or 0.0) / ATOMIC_TIME_FS)
+        step = max(5.0, (_read_quantity(dynamics, "timestep", "time") or 0.0) / ATOMIC_TIME_FS)
         for bath in dynamics.iter("thermostat"):  # even a very strong one is canonical
             judge("time", last(bath, "tau"), 10 * step, math.inf, least=True)
         for barostat in dynamics.iter("barostat"):
@@ -515,7 +549,7 @@ def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
     return doubts
 
 
-def _without_unit(element: Element) -> float:
+def _read_bare_number(element: Element) -> float:
     """The number in an element without units, or the largest of several; 0 if there is none."""
     if element.get("units", "").strip() not in ("", "automatic"):
         return 0.0
@@ -524,12 +558,13 @@ def _without_unit(element: Element) -> float:
     return max(numbers, key=abs, default=0.0)
 
 
-def _in_words(kind: str, element: Element) -> str:
+def _describe_missing_unit(kind: str, element: Element) -> str:
+    """Say what a number without units amounts to in K, GPa or fs, and which unit to write."""
     unit, short = {
         "temperature": ("kelvin", "K"),
         "pressure": ("gigapascal", "GPa"),
         "time": ("femtosecond", "fs"),
     }[kind]
-    value = _without_unit(element)
+    value = _read_bare_number(element)
     size = value * (ipi_unit(kind, "") or 0.0) / (ipi_unit(kind, unit) or 1.0)
     return f"<{element.tag}> {value:g} without units is {size:.2g} {short}; write units='{unit}'"

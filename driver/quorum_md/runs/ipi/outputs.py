@@ -26,7 +26,7 @@ _UNIT = re.compile(r"\{\s*([^}]*?)\s*\}")
 # " #EXTRAS(committee_pot)# Step:         5"; older versions of i-PI add " Bead: 0"
 _EXTRAS = re.compile(r"\s*#EXTRAS(?:\(([^)]*)\))?#\s*Step:\s*(\d{1,18})\b")
 
-_LONGEST_HEADER = 100  # lines before the first one of these
+_LONGEST_HEADER = 100  # lines that are searched for the first match of `_EXTRAS`
 
 # i-PI's properties by the dimension of their units
 ENERGIES = tuple(
@@ -66,7 +66,8 @@ def read_properties(path: PathLike, may_be_plain: bool = False) -> Table:
         digests = read_digests(text.removeprefix("# "))
         if match := _COLUMN.match(text):
             unit = _UNIT.search(match[3])
-            name, written = _UNIT.sub("", match[3]).strip(), unit[1] if unit else ""
+            name = _UNIT.sub("", match[3]).strip()
+            written = unit[1] if unit else ""
             place = name, written, int(match[2] or match[1])
             if places.setdefault(int(match[1]), place) != place:
                 raise QuorumError(f"{path}: has other columns after a restart; cut it there")
@@ -105,10 +106,19 @@ def _kept_unit(name: str, unit: str) -> tuple[str, float]:
 def read_committee(
     paths: PathLike | Sequence[PathLike], *, unit: str = "hartree"
 ) -> tuple[Integers, Array]:
-    """Read steps (n,) and member energies (n, K) in eV from extras files, averaged over beads.
+    """Read the member energies from extras files, averaged over the beads.
 
-    ``<trajectory extra_type='committee_pot'>extras</trajectory>`` writes them, in Hartree. Raises
-    `QuorumError` for an unknown unit, or files that are not such extras of one run.
+    ``<trajectory extra_type='committee_pot'>extras</trajectory>`` writes these files, in Hartree.
+
+    Args:
+        paths: one file for each bead.
+        unit: energy unit of the files.
+
+    Returns:
+        The steps, shape (n_frames,), and the energies in eV, shape (n_frames, n_members).
+
+    Raises:
+        QuorumError: an unknown unit, or files that are not such extras of one run.
     """
     steps, energies_eV = read_orientations(paths, unit)
     steps = np.arange(len(energies_eV)) if steps is None else steps
@@ -123,9 +133,13 @@ def read_committee(
 def read_orientations(
     paths: PathLike | Sequence[PathLike], unit: str
 ) -> tuple[Integers | None, Array]:
-    """Read as `read_committee` does, but energies (n, m, K) of the m rows in each step.
+    """Read member energies like `read_committee`, but keep the orientations of <ffrotations>.
 
-    One file may be a plain table with a column for each member. Its steps are None if it has none.
+    A single file may also be a plain table with a column for each member.
+
+    Returns:
+        The steps, shape (n_frames,), or None for a plain table without steps; and the energies in
+            eV, shape (n_frames, n_orientations, n_members).
     """
     factor = tables.energy_unit_eV(unit)
     if factor is None:
@@ -200,10 +214,13 @@ def _read_extras(path: PathLike) -> tuple[Integers, Array]:
 
 
 def read_states(path: PathLike) -> tuple[list[str], Integers, Integers] | None:
-    """Read the history of a replica exchange by i-PI or `quorum i-pi`; None without any.
+    """Read the history of a replica exchange by i-PI or `quorum i-pi`.
 
-    Returns the names of the states (if the header has them), the steps (m,) of the exchanges, and
-    the numbers (m, S) of the states, or replicas, after each.
+    Returns:
+        None for a missing or empty file. Otherwise the names of the states (if the header has
+            them); the steps of the exchanges, shape (n_exchanges,); and the state of each replica
+            (i-PI) or the replica in each state (`quorum i-pi`) after every exchange, shape
+            (n_exchanges, n_states).
     """
     if not os.path.isfile(path) or not os.path.getsize(path):
         return None
@@ -220,7 +237,15 @@ def replicas_at(
     index: int,
     steps: Integers,
 ) -> Integers | None:
-    """The replicas in a system of `quorum i-pi` at some steps, if the history has that system."""
+    """Look up which replica occupied a system of `quorum i-pi` at each of the `steps`.
+
+    Args:
+        history: the result of `read_states`.
+        index: position of the system in the input, from 0, which names it if it has no prefix.
+
+    Returns:
+        The replica numbers, shape (n_steps,); None if the history lacks this system.
+    """
     name = system.prefix or f"state{index}"
     if not history or name not in history[0]:
         return None

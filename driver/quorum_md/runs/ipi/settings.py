@@ -49,7 +49,12 @@ from .outputs import read_states, replicas_at
 
 
 def add_ipi_biases(run: Run, state: IpiSystem, input_path: str) -> Run:
-    """Return a run with its biases: PLUMED among its <forces>, and the <bias> of its <ensemble>."""
+    """Add the biases of a run: PLUMED among its <forces>, and the <bias> of its <ensemble>.
+
+    Args:
+        state: the system whose ensemble was sampled.
+        input_path: i-PI's input, beside which the PLUMED inputs lie; "" if there is none.
+    """
     forces = [force for force in state.forces if force.bias_column]
     column = run.table.get(ENSEMBLE_BIAS)
     if not (forces or state.bias or column):
@@ -90,7 +95,7 @@ def _make_bias(name: str, column: str, in_energies: bool, inputs: list[PlumedFac
 
 
 def _read_force_field(root: Element, name: str, folder: Path, may_update: bool) -> PlumedFacts:
-    """Read the PLUMED input of a force field. One of another kind gives an entry that is unread."""
+    """Read the PLUMED input of a force field; without PLUMED, return facts marked as unread."""
     fields = (x for x in root if x.tag.startswith("ff") and _get(x, "name") == name)
     field = next(fields, Element(""))
     if field.tag == "ffplumed":
@@ -120,7 +125,7 @@ RELATIVE_DIGITS = 3e-7
 
 
 def find_owners(run: Run, forces: Sequence[Force]) -> list[Force]:
-    """Return the forces whose members a run may have. They all have the same weight.
+    """Return the forces that may have written the member energies; they share one weight.
 
     Raises `QuorumError` if the columns do not tell forces of different weights apart, or if they
     contradict the weights.
@@ -182,10 +187,21 @@ def _is_same(run: Run, energy_eV: Array, other_eV: Array) -> bool:
 
 
 def average_orientations(energies_eV: Array, table: Table, forces: Sequence[Force]) -> Array:
-    """Average member energies (n, m, K) over the m orientations of <ffrotations>.
+    """Average the member energies over the orientations of <ffrotations>.
 
-    The weights of its grid are those with which the mean of the members gives the energy of the
-    force. Raises `QuorumError` if the `table` lacks that energy.
+    The weights of its grid are fitted so that the mean of the members gives the energy of the
+    force.
+
+    Args:
+        energies_eV: shape (n_frames, n_orientations, n_members).
+        table: the properties of the same frames.
+        forces: all forces of the system.
+
+    Returns:
+        The energies in eV, shape (n_frames, n_members).
+
+    Raises:
+        QuorumError: there are over two orientations, and `table` lacks the energy of the force.
     """
     if energies_eV.shape[1] == 1:
         return energies_eV[:, 0]
@@ -220,9 +236,16 @@ _Particles = tuple[list[str], list[float]]  # names, and masses in Da
 
 
 def masses_of_input(path: PathLike, prefix: str) -> Masses:
-    """The masses of a system that are not the natural ones; none if its start file is gone."""
+    """Read the masses of the atoms that are isotopes or lack their natural mass.
+
+    The result is empty if the input or the start file cannot be read.
+
+    Args:
+        path: i-PI's input or RESTART file.
+        prefix: that of the <system>; the first system is taken if none has this prefix.
+    """
     with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
-        names, masses_Da = _particles(Path(path), prefix)
+        names, masses_Da = _read_particles(Path(path), prefix)
         pairs = enumerate(zip(names, masses_Da, strict=True))
         own = {
             k: mass
@@ -236,7 +259,10 @@ def masses_of_input(path: PathLike, prefix: str) -> Masses:
 
 
 def has_fixed_shape(path: PathLike, prefix: str) -> bool:
-    """Return whether an isotropic barostat scales a cell that is not made of cubes."""
+    """Return whether an isotropic barostat scales a cell that is not made of cubes.
+
+    `path` and `prefix` choose the input and its <system>, as for `masses_of_input`.
+    """
     with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
         system = _find_system(Path(path), prefix)
         moving = (x for x in system.iter("dynamics") if x.get("mode") in MOVING_CELL)
@@ -264,10 +290,15 @@ def _starts_in_cubes(system: Element, folder: Path) -> bool:
 
 
 def masses_beside(trajectory: PathLike) -> Masses:
-    """The masses of the RESTART beside a trajectory, or else those on which its inputs agree."""
+    """Read the masses for a trajectory from the RESTART, or else the inputs, in its folder.
+
+    Only files that name this trajectory count. The result is empty if they disagree.
+    """
     path = Path(trajectory)
     for inputs in ([path.with_name("RESTART")], sorted(path.parent.glob("*.xml"))[:_MOST_INPUTS]):
-        if found := [masses for file in inputs for masses in _if_it_writes(file, path.name)]:
+        if found := [
+            masses for file in inputs for masses in _read_masses_if_it_writes(file, path.name)
+        ]:
             return found[0] if all(x.of_atoms == found[0].of_atoms for x in found) else Masses()
     return Masses()
 
@@ -287,7 +318,7 @@ def _read_if_it_writes(path: Path, name: str) -> Iterator[IpiInput]:
             yield inputs
 
 
-def _if_it_writes(path: Path, name: str) -> Iterator[Masses]:
+def _read_masses_if_it_writes(path: Path, name: str) -> Iterator[Masses]:
     with suppress(QuorumError):
         for inputs in _read_if_it_writes(path, name):
             yield masses_of_input(path, inputs.system_of(name).prefix)
@@ -298,17 +329,21 @@ def _find_system(path: Path, prefix: str | None) -> Element:
     return next((x for x in systems if x.get("prefix", "").strip() == prefix), systems[0])
 
 
-def _particles(path: Path, prefix: str | None = None) -> _Particles:
+def _read_particles(path: Path, prefix: str | None = None) -> _Particles:
     """The atoms of a system as i-PI initialises them; without `prefix` those of a checkpoint."""
     system = _find_system(path, prefix)
-    names, masses_Da = read_words(last(system, "beads/names")), _in_Da(last(system, "beads/m"))
+    names = read_words(last(system, "beads/names"))
+    masses_Da = _read_masses_Da(last(system, "beads/m"))
     for element in last(system, "initialize") if prefix is not None else ():
         if element.tag not in ("file", "masses", "labels"):
             continue
-        if (mode := element.get("mode", "chk").strip()) != "manual":
-            new = _of_file(path.parent / read_own_text(element), mode)
+        mode = element.get("mode", "chk").strip()
+        if mode != "manual":
+            new = _read_start_file(path.parent / read_own_text(element), mode)
+        elif element.tag == "labels":
+            new = read_words(element), []
         else:
-            new = (read_words(element), []) if element.tag == "labels" else ([], _in_Da(element))
+            new = [], _read_masses_Da(element)
         index = int(element.get("index", -1))
         part = slice(None) if index < 0 else slice(index, index + 1)
         if element.tag != "masses":
@@ -318,30 +353,32 @@ def _particles(path: Path, prefix: str | None = None) -> _Particles:
     return names, masses_Da
 
 
-def _in_Da(element: Element) -> list[float]:
+def _read_masses_Da(element: Element) -> list[float]:
     is_dalton = element.get("units", "").strip().lower() == "dalton"
     return [mass / (1 if is_dalton else DALTON_ELECTRON_MASSES) for mass in read_numbers(element)]
 
 
-def _of_file(path: Path, mode: str) -> _Particles:
+def _read_start_file(path: Path, mode: str) -> _Particles:
     """The atoms of a start file. Only the modes "ase" and "chk" read masses."""
     from ...structures.trajectory import Trajectory
 
     if mode == "chk":
-        return _particles(path)
+        return _read_particles(path)
     if mode == "pdb":
         lines = read_text(path, "a PDB file").partition("\nEND")[0].splitlines()
-        return _weigh([x[12:16].strip() for x in lines if x.startswith(("ATOM", "HETATM"))])
+        return _with_default_masses(
+            [x[12:16].strip() for x in lines if x.startswith(("ATOM", "HETATM"))]
+        )
     trajectory = Trajectory(path, cell=())
     trajectory.needs_steps = False
     first = trajectory.first()
     names = [first.elements[kind] for kind in first.species[0]]
     if mode == "xyz":
-        return _weigh(names)
+        return _with_default_masses(names)
     return names, first.masses_Da[0].tolist()
 
 
-def _weigh(names: list[str]) -> _Particles:
+def _with_default_masses(names: list[str]) -> _Particles:
     """Atoms with the masses that i-PI gives to their names."""
     return names, [OF_IPI_DA.get(name) or look_up_mass_Da(name) for name in names]
 
@@ -353,7 +390,15 @@ _ACCEPTED = "_accepted"  # ends the column of a pair of elements
 
 
 def read_swaps(inputs: IpiInput, own: IpiSystem, folder: Path) -> SwapHistory | None:
-    """The swaps of a system, and of those that it exchanges with; None without their tables."""
+    """Read the accepted swaps of a system, and of the systems that it exchanges replicas with.
+
+    Args:
+        own: the system whose run is read.
+        folder: where `quorum i-pi` has written its tables of swaps.
+
+    Returns:
+        The history of the swaps; None without swaps, or without readable tables.
+    """
     if not own.swapping or not (n_atoms := _count_atoms(inputs, own)):
         return None
     history = read_states(folder / Path(inputs.replicas).name) if inputs.exchange else None
@@ -369,7 +414,10 @@ def read_swaps(inputs: IpiInput, own: IpiSystem, folder: Path) -> SwapHistory | 
             return None
         counts: dict[str, Array] = {}
         for pair in permutations(n_atoms, 2):
-            for name in pair if (key := "-".join(pair) + _ACCEPTED) in accepted else ():
+            key = "-".join(pair) + _ACCEPTED
+            if key not in accepted:
+                continue
+            for name in pair:
                 counts[name] = counts.get(name, 0.0) + accepted[key] / n_atoms[name]
         replicas = replicas_at(history, system, index, steps - 1)  # a row follows its exchange
         chains.append((steps, np.zeros_like(steps) if replicas is None else replicas, counts))
@@ -377,10 +425,12 @@ def read_swaps(inputs: IpiInput, own: IpiSystem, folder: Path) -> SwapHistory | 
 
 
 def count_all_atoms(inputs: IpiInput, system: IpiSystem) -> int | None:
-    """Return the number of atoms by the trajectory or the start file; None without them."""
+    """Count the atoms of a system in its trajectory or start file; None if neither can be read."""
     with suppress(QuorumError, ParseError, ValueError, LookupError):
         return (
-            inputs.n_atoms(system) or len(_particles(Path(inputs.path), system.prefix)[0]) or None
+            inputs.n_atoms(system)
+            or len(_read_particles(Path(inputs.path), system.prefix)[0])
+            or None
         )
     return None
 
@@ -388,7 +438,7 @@ def count_all_atoms(inputs: IpiInput, system: IpiSystem) -> int | None:
 def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
     """Atoms of each element that may swap. Without the start file they get equal shares."""
     with suppress(QuorumError, ParseError, ValueError, LookupError):
-        counts = Counter(_particles(Path(inputs.path), system.prefix)[0])
+        counts = Counter(_read_particles(Path(inputs.path), system.prefix)[0])
         names = [meant(name, set(counts)) or name for name in system.swapping]
         if all(name in counts for name in names):
             return {name: counts[name] for name in names}
