@@ -30,8 +30,8 @@ from .jobs import Job, name_wall_columns
 # The correction holds while the walls leave this part of the variance of their arguments, and move
 # them by at most so many standard deviations. A hard wall at the mean gives 0.36 and 0.8.
 _LEAST_VARIANCE, _MOST_DISPLACEMENT = 0.3, 1.0
-_UNCERTAIN_PART = 0.25  # of the correction, for a distribution that is not Gaussian
-_UNSEEN_TOUCHES = 2.0  # by which the count may be off where a stiff wall acts in few frames
+_UNCERTAIN_PART = 0.25  # relative error of the correction, as the distribution is not Gaussian
+_UNSEEN_TOUCHES = 2.0  # error of the number of touches, if a stiff wall acts in few frames
 
 
 @dataclass(frozen=True)
@@ -348,26 +348,27 @@ def pinned_run(run: Job, solid: Bulk, liquid: Bulk) -> PinnedRun:
         liquid: the bulk melt, likewise. Q must tell it from the crystal.
     """
     q_l, q_l_error = (0.0, 0.0) if run.is_fourier_mode else (liquid.q.value, liquid.q.error)
-    span, span_error = solid.q.value - q_l, float(np.hypot(solid.q.error, q_l_error))
+    delta_q = solid.q.value - q_l
+    delta_q_error = float(np.hypot(solid.q.error, q_l_error))
     q = mean_of(run["q"])
-    fraction = (q.value - q_l) / span
-    kappa = run.kappa_eV + stiffening(run, solid.job, fraction, span)
+    fraction = (q.value - q_l) / delta_q
+    kappa = run.kappa_eV + stiffening(run, solid.job, fraction, delta_q)
     variance = float(run["q"].var())
     if walls := measure_walls(run):
         free = mean_of(run["q"] + walls.corrections)
         error = float(np.hypot(free.error, walls.further_error))
         q = Mean(free.value, error, q.independent)
         variance += walls.lost_variance
-    ratio = variance * kappa / run.kT_eV
-    seen_share = min(1.0, max(ratio, 1e-3))
+    variance_ratio = variance * kappa / run.kT_eV
+    seen_share = min(1.0, max(variance_ratio, 1e-3))
     q = Mean(q.value, q.error / seen_share, q.independent * seen_share)
     force = run.kappa_eV * (q.value - run.center) / run.n_atoms
-    own = run.kappa_eV * abs(span) / run.n_atoms * q.error
-    error = float(np.hypot(own, force * span_error))
-    weight = run.n_frames * run.interval_fs / (run.kappa_eV * (span / run.n_atoms) ** 2)
+    own_error_eV = run.kappa_eV * abs(delta_q) / run.n_atoms * q.error
+    error = float(np.hypot(own_error_eV, force * delta_q_error))
+    weight = run.n_frames * run.interval_fs / (run.kappa_eV * (delta_q / run.n_atoms) ** 2)
     return PinnedRun(
-        run, solid, liquid, q, q_l, span, span_error, ratio, fraction, -force * span, own, error,
-        weight, walls,
+        run, solid, liquid, q, q_l, delta_q, delta_q_error, variance_ratio, fraction,
+        -force * delta_q, own_error_eV, error, weight, walls,
     )  # fmt: skip
 
 
@@ -380,7 +381,8 @@ def member_shifts(box: PinnedRun) -> tuple[Array, Array]:
     Returns:
         The shifts and their standard errors in eV per atom, each of shape (n_members,).
     """
-    run, per_atom = box.run, box.delta_q / box.run.n_atoms
+    run = box.run
+    per_atom = box.delta_q / run.n_atoms
     shift = run.members_eV - run.members_eV.mean(axis=1, keepdims=True)
     shift = shift - shift.mean(axis=0)
     q = run["q"] - run["q"].mean()

@@ -72,16 +72,16 @@ def check_job(run: Job, other: Job) -> Refusal | None:
             continue  # their scripts differ in comments at most
         if value != theirs:
             return Refusal("mixed", f"{key} is {value} in {run.name} and {theirs} in {other.name}")
-    kelvin = mean_of(run["temperature_K"])
-    off = abs(kelvin.value - run.temperature_K)
-    if off > _TEMPERATURE_OFF * run.temperature_K + 5 * kelvin.error:
-        measured = f"{kelvin.value:.1f} ± {kelvin.error:.1f} K"
+    measured_K = mean_of(run["temperature_K"])
+    off = abs(measured_K.value - run.temperature_K)
+    if off > _TEMPERATURE_OFF * run.temperature_K + 5 * measured_K.error:
+        measured = f"{measured_K.value:.1f} ± {measured_K.error:.1f} K"
         sentence = f"{run.name} is at {measured}, expected {run.temperature_K:g} K"
-        return Refusal("mixed", sentence, {"temperature_K": kelvin.value})
+        return Refusal("mixed", sentence, {"temperature_K": measured_K.value})
     # the pressure that shifts T_m by `_SHIFT`, given that on melting Δv ≤ v/10 and Δs ≥ k
-    limit = 10 * _SHIFT * run.kT_eV * run.n_atoms / run["volume_A3"].mean() * EV_A3_GPA
+    limit_GPa = 10 * _SHIFT * run.kT_eV * run.n_atoms / run["volume_A3"].mean() * EV_A3_GPA
     p = mean_of(run["pzz_GPa"])
-    if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit + 5 * p.error:
+    if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit_GPa + 5 * p.error:
         sentence = (
             f"pressure_GPa is {p.value:.4g} ± {p.error:.2g} in {run.name}, expected "
             f"{run.pressure_GPa:.4g}; raise bulk_equilibration_steps or lower barostat_steps, "
@@ -100,7 +100,7 @@ def check_job(run: Job, other: Job) -> Refusal | None:
 
 _BULK_BLOCKS = 8
 _SEPARATION = 6.0  # least distance of the bulk distributions of Q, in standard deviations
-_CHANGED = 0.4  # largest change within a bulk run, as a fraction of the way to the other phase
+_MAX_BULK_CHANGE = 0.4  # within a bulk run, as a fraction of the way to the other phase
 _LEAST_ENTROPY = 0.25  # of fusion, in k_B per atom: simple metals have 0.8, semiconductors 3.5
 
 
@@ -163,7 +163,7 @@ def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal
     if len(means) < 2 or not np.isfinite(both).all():
         return None
     # the median, because the block in which the phase changes has a large error
-    if np.ptp(means) <= _CHANGED * np.ptp(both) + 5 * float(np.median(errors)):
+    if np.ptp(means) <= _MAX_BULK_CHANGE * np.ptp(both) + 5 * float(np.median(errors)):
         return None
     sentence = (
         f"{bulk.job.name} is not all {bulk.job.kind}: {name} per atom goes from {means[0]:.5g} to "
@@ -254,7 +254,8 @@ def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
 
 def check_phases(box: PinnedRun) -> Refusal | None:
     """Refuse a box that froze or melted. The kind is "registry" if Q does not show it."""
-    least, fractions = least_fraction(box), _fractions(box)
+    least = least_fraction(box)
+    fractions = _fractions(box)
     by_q = fractions["q"][0]
     for name, (x, error) in sorted(fractions.items()):  # by energy, length and q
         # Interfaces make a box seem more liquid than it is, a small box by one layer each. A box
@@ -294,16 +295,17 @@ def check_pace(box: PinnedRun) -> Refusal | None:
 
     The interface is then gone, and Q only vibrates.
     """
-    q, fs = box.run["q"], box.run.interval_fs
+    q = box.run["q"]
+    interval_fs = box.run.interval_fs
     n_blocks = min(6, len(q) // 50)
     parts = np.array_split(q, n_blocks) if n_blocks > 3 else []
-    tau = np.array([len(part) / (2 * mean_of(part).independent) for part in parts]) * fs
-    for k in range(2, len(tau) - 1):
-        before, after = float(tau[:k].min()), float(tau[k:].max())
+    tau_fs = np.array([len(part) / (2 * mean_of(part).independent) for part in parts]) * interval_fs
+    for k in range(2, len(tau_fs) - 1):
+        before, after = float(tau_fs[:k].min()), float(tau_fs[k:].max())
         if before > _COLLAPSE * after:
             sentence = (
                 f"τ of Q fell from {before:.3g} to {after:.3g} fs at "
-                f"{_time(box.run, k, len(tau))}: there is no longer an interface that moves"
+                f"{_time(box.run, k, len(tau_fs))}: there is no longer an interface that moves"
             )
             return Refusal("collapse", sentence, {"before_fs": before, "after_fs": after})
     return None
@@ -354,15 +356,15 @@ def check_variance(box: PinnedRun) -> Refusal | None:
     # the sample mean absorbs a part of the variance
     ratio = box.variance_ratio * (1 + mean_of(q).error ** 2 / variance)
     # a run that hardly moves underestimates the error of var Q: ν is at most the independent values
-    freedom = 2 * variance**2 / max(float(variance_of_mean(q**2)), 1e-300)
-    freedom = max(1.0, min(freedom, box.q.independent))
-    chance = 2 * min(chdtr(freedom, freedom * ratio), chdtrc(freedom, freedom * ratio))
-    if abs(ratio - 1) <= _VARIANCE_OFF or chance > _CHANCE:
+    n_dof = 2 * variance**2 / max(float(variance_of_mean(q**2)), 1e-300)
+    n_dof = max(1.0, min(n_dof, box.q.independent))
+    p_value = 2 * min(chdtr(n_dof, n_dof * ratio), chdtrc(n_dof, n_dof * ratio))
+    if abs(ratio - 1) <= _VARIANCE_OFF or p_value > _CHANCE:
         return None
     condition = "free to move as an interface is" if ratio < 1 else "held by the bias alone"
-    off = f"{ratio:.2f} ± {(2 / freedom) ** 0.5 * ratio:.2f}"
+    off = f"{ratio:.2f} ± {(2 / n_dof) ** 0.5 * ratio:.2f}"
     sentence = f"var Q is {off} of kT/κ, expected 1: Q is not {condition}"
-    return Refusal("variance", sentence, {"variance_ratio": ratio, "chance": float(chance)})
+    return Refusal("variance", sentence, {"variance_ratio": ratio, "chance": float(p_value)})
 
 
 def check_window(box: PinnedRun) -> Refusal | None:
@@ -399,27 +401,29 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
     run, solid = box.run, box.solid
     of_interfaces_GPa = 0.0
     if limit is None:
-        limit, h = _STRESS_GPA, box.liquid.enthalpy_eV.value - solid.enthalpy_eV.value
+        limit = _STRESS_GPA
+        fusion_enthalpy_eV = box.liquid.enthalpy_eV.value - solid.enthalpy_eV.value
         area_A2 = solid.volume_A3.value ** (2 / 3)
         stress_eV_A2 = _INTERFACE_STRESS_KT * run.kT_eV / area_A2
         of_interfaces_GPa = 2 * EV_A3_GPA * stress_eV_A2 / float(run["lz_A"].mean())
         volume = solid.run["volume_A3"]
-        if np.ptp(volume) > 0 and h > 0:
+        if np.ptp(volume) > 0 and fusion_enthalpy_eV > 0:
             bulk_modulus = run.kT_eV * float(volume.mean() / volume.var())  # eV/Å³
-            limit = 0.5 * EV_A3_GPA * (_SHIFT * h * bulk_modulus / solid.volume_A3.value) ** 0.5
+            stress_squared = _SHIFT * fusion_enthalpy_eV * bulk_modulus / solid.volume_A3.value
+            limit = 0.5 * EV_A3_GPA * stress_squared**0.5
             if refusal := _check_edges(box, limit / (2 * EV_A3_GPA * bulk_modulus)):
                 return refusal
     for name in ("pxx_GPa", "pyy_GPa"):
         stress = mean_of(run[name])
-        off = stress.value - run.pressure_GPa
-        if abs(off) > limit + of_interfaces_GPa + 4 * stress.error:
+        off_GPa = stress.value - run.pressure_GPa
+        if abs(off_GPa) > limit + of_interfaces_GPa + 4 * stress.error:
             sentence = (
                 f"{name[:3]} is {stress.value:.4g} ± {stress.error:.2g} GPa, expected "
                 f"{run.pressure_GPa:.4g} within {limit + of_interfaces_GPa:.2g}: the crystal is "
                 "strained, as it has grown with defects or another composition; give another seed, "
                 "or a longer box"
             )
-            return Refusal("stress", sentence, {"off_GPa": off, "limit_GPa": limit})
+            return Refusal("stress", sentence, {"off_GPa": off_GPa, "limit_GPa": limit})
     return None
 
 
@@ -471,12 +475,12 @@ def check_drift(box: PinnedRun) -> Refusal | None:
         if not np.isfinite(span):
             continue
         follows = (run["q"] - box.q_liquid) / -box.delta_q * span if name != "q" else 0.0
-        change, error, freedom = _trend(run[name] - follows)
+        change, error, n_dof = _trend(run[name] - follows)
         if name == "q":  # its variance is known
             residual = float(run[name].var()) - change**2 / 12
             error /= min(1.0, max(residual / width**2, 1e-3))
-        chance = 2 * stdtr(freedom, -abs(change) / max(error, 1e-300))
-        if abs(change) <= least or chance > _CHANCE / 3:
+        p_value = 2 * stdtr(n_dof, -abs(change) / max(error, 1e-300))
+        if abs(change) <= least or p_value > _CHANCE / 3:
             continue
         first = float(run[name].mean()) - change / 2
         sentence = (
@@ -507,9 +511,9 @@ def check_length(box: PinnedRun) -> Refusal | None:
     run, independent = box.run, box.q.independent
     if independent >= _INDEPENDENT:
         return None
-    tau = run.n_frames / (2 * independent) * run.interval_fs
+    tau_fs = run.n_frames / (2 * independent) * run.interval_fs
     sentence = (
         f"{run.n_frames * run.interval_fs / 1000:.3g} ps hold {independent:.1f} independent values "
-        f"of Q (τ = {tau / 1000:.3g} ps), at least {_INDEPENDENT:g} are needed; run longer"
+        f"of Q (τ = {tau_fs / 1000:.3g} ps), at least {_INDEPENDENT:g} are needed; run longer"
     )
-    return Refusal("short", sentence, {"independent": independent, "tau_fs": tau})
+    return Refusal("short", sentence, {"independent": independent, "tau_fs": tau_fs})

@@ -77,9 +77,9 @@ def with_composition(
 
 _REACH = 6  # largest multiple of a primitive vector that is tried for an edge
 _TINY = 1e-6
-# Part of the box that stays solid in a run with a goal. It keeps the layers that then grow on it,
-# and its melt would otherwise be so thin that the interfaces attract each other.
-_HELD_WITH_GOAL = 0.36
+# Fraction of the box that stays solid in a run with a goal. Such a run keeps the layers that then
+# grow on the crystal, so with half the box the melt would be so thin that the interfaces attract.
+_SOLID_FRACTION_WITH_GOAL = 0.36
 _EXPANSION = 1.02  # of the lengths of a crystal, from rest to its melting point
 
 
@@ -106,7 +106,7 @@ def build_box(file: PinFile) -> Box:
     unit, conventional = _unit(file)
     crystal, settings = file.settings.crystal, file.settings.box
     try:
-        cell, angles = _oriented(crystal, unit, conventional)
+        cell, angles = _orient_cell(crystal, unit, conventional)
     except QuorumError as error:
         raise file.error("crystal", problem_in(error)) from error
     lengths = cell.cell.lengths()
@@ -128,8 +128,10 @@ def build_box(file: PinFile) -> Box:
     z = atoms.positions[:, 2] / atoms.cell.lengths()[2]
     layers = _layers(z)
     gaps, widths = 0.5 * (layers[1:] + layers[:-1]), np.diff(layers)
-    held = _HELD_WITH_GOAL if file.settings.has_goal else 0.5
-    lower = z < gaps[np.argmin(np.abs(gaps - held) + (widths <= widths.max() - 1e-6))]
+    held = _SOLID_FRACTION_WITH_GOAL if file.settings.has_goal else 0.5
+    is_narrow = widths <= widths.max() - 1e-6
+    boundary = gaps[np.argmin(np.abs(gaps - held) + is_narrow)]
+    lower = z < boundary
     atoms = atoms[np.argsort(~lower, kind="stable")]  # atoms of a layer keep their order
     atoms.info.clear()
     cubic = _is_cubic(file, unit)
@@ -144,7 +146,7 @@ def _is_cubic(file: PinFile, unit: Atoms) -> bool:
     crystal = file.settings.crystal
     if crystal.composition:  # one arrangement of an alloy has no symmetry
         return False
-    # up to 0.2.0, no cell from a file was taken for cubic
+    # stored jobs may have treated a cubic cell from a file as not cubic
     for path in sorted(file.folder.glob(f"*/{JOB}"))[:1] if crystal.file else ():
         return bool(read_json(path, f"remove {path.parent} to run the job again").get("cubic"))
     # the faces of a primitive cell are oblique ones of the cube; a thin box of them is strained
@@ -158,7 +160,7 @@ def identity_of(file: PinFile, atoms: Atoms) -> str:
     It has the lattice or file, the interface, and a digest of the elements and positions.
     """
     crystal = file.settings.crystal
-    # the order of the formula tells an antifluorite from one that 0.3.0 began on the wrong sites
+    # the order of the formula tells an antifluorite from a stored one on the wrong sites
     formula = correct_former_formula(crystal.structure, crystal.formula) or crystal.formula
     name = crystal.file or f"{crystal.structure} {formula}"
     places = on_grid(atoms.get_scaled_positions(wrap=False), 1e6)
@@ -233,10 +235,10 @@ def check_interface(cell: Atoms, interface: str) -> None:
         cell: the unit cell, to whose vectors the Miller indices refer.
         interface: the Miller indices, such as "100".
     """
-    _oriented(Crystal(file="-", interface=interface), cell, cell.cell.array)
+    _orient_cell(Crystal(file="-", interface=interface), cell, cell.cell.array)
 
 
-def _oriented(
+def _orient_cell(
     crystal: Crystal, unit: Atoms, conventional: Array
 ) -> tuple[Atoms, tuple[float, ...]]:
     """Return the smallest orthorhombic cell with the interface normal to z, and `Box.angles`."""
@@ -255,7 +257,7 @@ def _oriented(
         # for {100} keep the axes of the crystal those of the box: variables may refer to them
         cosines = np.abs(vectors[across] @ axes.T) / lengths[across, None]
         across = across[cosines.max(axis=1) > 1 - _TINY]
-    pair = _square(vectors[across], lengths[across])
+    pair = _find_orthogonal_pair(vectors[across], lengths[across])
     if not len(along) or pair is None:
         text = f'interface: "{interface}" has no orthorhombic cell; choose another, or give a file'
         raise QuorumError(text)
@@ -273,10 +275,10 @@ def _oriented(
     fractions[:, 2] -= layers[widest] + gaps[widest] / 2
     fractions = np.mod(fractions + 1e-9, 1.0) - 1e-9
     atoms.set_scaled_positions(fractions)
-    return atoms, _angles(axes @ (cell.cell.array / edges[:, None]).T)
+    return atoms, _compute_euler_angles(axes @ (cell.cell.array / edges[:, None]).T)
 
 
-def _angles(turn: Array) -> tuple[float, ...]:
+def _compute_euler_angles(turn: Array) -> tuple[float, ...]:
     """Return the Euler angles (z, x, z) of a rotation matrix, in radians.
 
     The result is empty if the matrix only permutes the axes, or is not orthogonal.
@@ -288,7 +290,7 @@ def _angles(turn: Array) -> tuple[float, ...]:
     return tuple(Rotation.from_matrix(turn.T).as_euler("ZXZ").tolist())
 
 
-def _square(vectors: Array, lengths: Array) -> tuple[int, int] | None:
+def _find_orthogonal_pair(vectors: Array, lengths: Array) -> tuple[int, int] | None:
     """Return the indices of two orthogonal vectors that span the smallest area, or None.
 
     Among pairs of equal area, the one that is nearest to a square is taken.

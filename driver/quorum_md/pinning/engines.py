@@ -197,7 +197,8 @@ class LammpsEngine(LammpsInstance):
         self.replica.save(path)
 
     def _script(self, stage: Stage, seed: int, first: bool) -> str:
-        run, kelvin = self.file.settings.run, f"{stage.temperature_K:.17g}"
+        run = self.file.settings.run
+        kelvin = f"{stage.temperature_K:.17g}"
         moving = "quorum_moving" if stage.n_held else "all"
         lines = [f"# stage {stage.name}: {stage.steps} steps at {stage.temperature_K:g} K"]
         if stage.n_held:
@@ -212,7 +213,8 @@ class LammpsEngine(LammpsInstance):
         # LAMMPS wants relaxation times in its own unit of time, not in steps
         heat, press = f"$(dt*{run.thermostat_steps})", f"$(dt*{run.barostat_steps})"
         edges = "" if stage.box == "fixed" else f"{stage.box} ${{pressure}} ${{pressure}} {press}"
-        move, bath = f"fix quorum_move {moving}", f"{kelvin} {kelvin} {heat}"
+        move = f"fix quorum_move {moving}"
+        bath = f"{kelvin} {kelvin} {heat}"
         if run.thermostat == "nose-hoover":
             lines.append(f"{move} {'npt' if edges else 'nvt'} temp {bath} {edges}")
         else:
@@ -354,14 +356,16 @@ class IpiEngine:
         atoms.cell = np.array(system.cell.h).T * units.BOHR_A
         atoms.positions = np.array(system.beads.q[0]).reshape(-1, 3) * units.BOHR_A
         momenta = np.array(system.beads.p[0]).reshape(-1, 3) / _MOMENTUM
-        forces, bias, volume = system.forces, self._restraint.evaluate(atoms), atoms.get_volume()
+        forces = system.forces
+        bias = self._restraint.evaluate(atoms)
+        volume = atoms.get_volume()
         kinetic = (momenta**2 / atoms.get_masses()[:, None]).sum(axis=0)
-        freedom = 3 * (len(atoms) - n_held - (0 if n_held else 1))
-        kelvin = kinetic.sum() / freedom / units.thermal_energy_eV(1.0)
+        n_dof = 3 * (len(atoms) - n_held - (0 if n_held else 1))
+        temperature_K = kinetic.sum() / n_dof / units.thermal_energy_eV(1.0)
         virial = np.diagonal(forces.vir) * units.HARTREE_EV - np.diagonal(bias.strain_eV)
         pressures = (kinetic + virial) / volume * units.EV_A3_GPA
         members = self.compute_members_eV()
-        state = kelvin, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
+        state = temperature_K, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
         return np.array([*state, *pressures, bias.q, bias.energy_eV, *bias.of_walls, *members])
 
     def departures(self) -> list[Departure]:
@@ -395,26 +399,28 @@ class IpiEngine:
         if stage.kappa_eV:
             pin = _ffdirect("pin", *self._bias(stage, folder))
             bias = "<bias><force forcefield='pin'></force></bias>"
-        heat, press = (
+        thermostat_tau, barostat_tau = (
             f"<tau units='femtosecond'>{step_fs * steps:.17g}</tau>"
             for steps in (run.thermostat_steps, run.barostat_steps)
         )
-        p, mode = f"{settings.state.pressure_GPa * 1e3:.17g}", _MODES[stage.box]
+        pressure_MPa = f"{settings.state.pressure_GPa * 1e3:.17g}"
+        mode = _MODES[stage.box]
         if mode == "npt":
-            pressure = f"<pressure units='megapascal'>{p}</pressure>"
-            barostat = f"<barostat mode='isotropic'>{press}"
+            pressure = f"<pressure units='megapascal'>{pressure_MPa}</pressure>"
+            barostat = f"<barostat mode='isotropic'>{barostat_tau}"
         elif mode == "nst":
-            pressure = f"<stress units='megapascal'>[ {p},0,0, 0,{p},0, 0,0,{p} ]</stress>"
+            tensor = f"{pressure_MPa},0,0, 0,{pressure_MPa},0, 0,0,{pressure_MPa}"
+            pressure = f"<stress units='megapascal'>[ {tensor} ]</stress>"
             fixed = "offdiagonal, xx, yy" if stage.box == "z" else "offdiagonal"
             edges = f"<h0>{_list(state['cell'].T)}</h0><hfix>[ {fixed} ]</hfix>"
-            barostat = f"<barostat mode='anisotropic'>{press}{edges}"
+            barostat = f"<barostat mode='anisotropic'>{barostat_tau}{edges}"
         if barostat:
-            barostat += f"<thermostat mode='langevin'>{press}</thermostat></barostat>"
+            barostat += f"<thermostat mode='langevin'>{barostat_tau}</thermostat></barostat>"
         kind = "langevin" if run.thermostat == "langevin" else "svr"
-        still = "<fixcom>True</fixcom>"
+        constraints = "<fixcom>True</fixcom>"
         if stage.n_held:
             held = ", ".join(map(str, range(stage.n_held)))
-            still = f"<fixatoms>[ {held} ]</fixatoms><fixcom>False</fixcom>"
+            constraints = f"<fixatoms>[ {held} ]</fixatoms><fixcom>False</fixcom>"
         n, names = len(atoms), ", ".join(atoms.get_chemical_symbols())
         return f"""<simulation verbosity='quiet' safe_stride='1000000'>
  <output prefix='{folder / "i-pi"}'></output>
@@ -430,9 +436,9 @@ class IpiEngine:
    <names shape='({n})'>[ {names} ]</names></beads>
   <cell shape='(3, 3)'>{_list(state["cell"].T)}</cell>
   <forces><force forcefield='model'></force></forces>
-  <motion mode='dynamics'>{still}
+  <motion mode='dynamics'>{constraints}
    <dynamics mode='{mode}'><timestep units='femtosecond'>{step_fs:.17g}</timestep>
-    <thermostat mode='{kind}'>{heat}</thermostat>
+    <thermostat mode='{kind}'>{thermostat_tau}</thermostat>
     {barostat}</dynamics></motion>
   <ensemble><temperature units='kelvin'>{stage.temperature_K:.17g}</temperature>{pressure}
    {bias}</ensemble>

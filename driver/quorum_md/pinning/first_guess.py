@@ -31,19 +31,19 @@ def guess_melting_K(file: PinFile, box: Box, comm: Any) -> float:
     atoms = _cut_small_box(box)
     potential = read_force_field(file)
     pressure_GPa = file.settings.state.pressure_GPa
-    freedom = "volume" if box.cubic else "edges"
+    cell_freedom = "volume" if box.cubic else "edges"
     logger.info(f"heating {len(atoms)} atoms of the crystal, for a first temperature")
     with tempfile.TemporaryDirectory(prefix="quorum-pin-") as folder:
 
-        def has_held(kelvin: float) -> bool:
-            state = kelvin, pressure_GPa, freedom, file.settings.run.seeds[0] + 1
+        def stays_solid(kelvin: float) -> bool:
+            state = kelvin, pressure_GPa, cell_freedom, file.settings.run.seeds[0] + 1
             lengths = _STEPS, _FRAME_STEPS, 2 * kelvin
             run = PlainRun(potential, Path(folder, "crystal"), atoms, *state, *lengths, comm=comm)
             dump = run.stem.with_suffix(".dump")
             return not (run.run("the crystal") or change_in_trajectory(dump, atoms, False, True))
 
         rough_K = guess_of_melting_K(_measure_bulk_energy_eV(file, atoms))
-        return guess_by_superheating_K(has_held, rough_K)
+        return guess_by_superheating_K(stays_solid, rough_K)
 
 
 def _cut_small_box(box: Box) -> Atoms:

@@ -22,10 +22,10 @@ from .plan import MeltPlan, Plan
 from .report import Report, find_next_temperature_K
 
 DEFAULT_ERROR = 0.01  # relative
-_NEAR = 0.045  # relative distance of the root from the runs, which their enthalpies bridge
+_NEAR = 0.045  # largest relative distance over which enthalpies extrapolate to the root
 _LONGEST_STEP = 0.12  # relative, from one temperature to the next
-_GROWTHS = 1.4, 3.0  # least and largest factor on the length of a run
-_LEAST_ROOM = 0.3  # part of the goal that the sampling aims at, if the box leaves less
+_LENGTH_FACTORS = 1.4, 3.0  # least and largest factor on the length of a run
+_MIN_SAMPLING_FRACTION = 0.3  # of the target error; allowed for noise, even if the box leaves less
 _SLOW = Kind.SHORT_RUN, Kind.RUNS_DISAGREE
 
 
@@ -53,10 +53,10 @@ def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
             )
             continue
         branch = branches[melt.fraction]
-        goes_on = _advance_melt(melt, branch, settings)
-        is_changed |= goes_on
+        needs_more_runs = _advance_melt(melt, branch, settings)
+        is_changed |= needs_more_runs
         fit = branch.melting if len(melt.temperatures_K) == n_temperatures else None
-        if not goes_on or (fit and fit.sampling_error < _NEAR / 2 * fit.mean):
+        if not needs_more_runs or (fit and fit.sampling_error < _NEAR / 2 * fit.mean):
             settled[melt.fraction] = branch
     for melt in _begin_neighbours(plan, settings, settled, report):
         plan.melts.append(melt)
@@ -69,6 +69,7 @@ def _list_points(branches: dict[float | None, Branch], melt: MeltPlan) -> list[P
 
 
 def name_melt(fraction: float | None) -> str:
+    """Name a melt in a message; None stands for the composition of the crystal."""
     return "the crystal's melt" if fraction is None else f"the melt at x = {fraction:g}"
 
 
@@ -79,25 +80,25 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     fit = branch.melting
     melt.ending = ""
     root_K = _estimate_root_K(last)
-    # a root within its error of the runs may be there
+    # the sampling error of the root widens the range in which it counts as near the runs
     reach_K = _NEAR * last.temperature_K + (fit.sampling_error if fit else 0.0)
     if kinds and kinds <= TOO_SHORT and not (root_K and _is_far(last, root_K)):
         return _extend(melt, settings, 2.0, "its runs are too short for their interfaces")
     if fit is None or not last.good or abs(fit.mean - last.temperature_K) > reach_K:
         return _move(melt, branch, last, settings)
     goal_K = settings.goal.error_K or DEFAULT_ERROR * fit.mean
-    fixed_K = math.hypot(branch.size_error_K, last.link_error_eV / fit.slope_eV_K)
-    noise_K = math.sqrt(max(fit.sampling_error**2 - fixed_K**2, 0))
-    room_K = math.sqrt(max(goal_K**2 - fixed_K**2, (_LEAST_ROOM * goal_K) ** 2))
+    irreducible_K = math.hypot(branch.size_error_K, last.link_error_eV / fit.slope_eV_K)
+    statistical_K = math.sqrt(max(fit.sampling_error**2 - irreducible_K**2, 0))
+    allowed_K = math.sqrt(max(goal_K**2 - irreducible_K**2, (_MIN_SAMPLING_FRACTION * goal_K) ** 2))
     state = f"{fit.mean:.5g} ± {fit.sampling_error:.2g} K, goal {goal_K:.2g}"
     is_slow = any(reason.kind in _SLOW for reason in fit.reason_details)
-    if noise_K > room_K or is_slow:
-        return _extend(melt, settings, 1.1 * (noise_K / room_K) ** 2, state)
+    if statistical_K > allowed_K or is_slow:
+        return _extend(melt, settings, 1.1 * (statistical_K / allowed_K) ** 2, state)
     if abs(fit.mean - last.temperature_K) > _NEAR * last.temperature_K:
         return _move(melt, branch, last, settings)
     if fit.sampling_error > goal_K:
         causes = "its box and its links leave" if last.link_error_eV else "its box alone leaves"
-        melt.ending = f"{causes} {fixed_K:.2g} K; give [run] more atoms, or allow that error"
+        melt.ending = f"{causes} {irreducible_K:.2g} K; give [run] more atoms, or allow that error"
     return False
 
 
@@ -124,7 +125,8 @@ def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bo
     `state` describes the result so far, for the log.
     """
     run = settings.run
-    wanted = min(float(np.clip(factor, *_GROWTHS)) * melt.steps[-1], settings.goal.most_steps)
+    growth = float(np.clip(factor, *_LENGTH_FACTORS))
+    wanted = min(growth * melt.steps[-1], settings.goal.most_steps)
     steps = math.ceil(wanted / run.interval_steps) * run.interval_steps
     if steps <= melt.steps[-1]:
         melt.ending = f"its runs have {melt.steps[-1]} steps; raise most_steps in [goal]"
@@ -137,21 +139,20 @@ def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bo
 def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bool:
     """Add the next temperature to a melt's plan; return False if there is none, or too many."""
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
-    kelvin = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
-    kelvin = (
-        kelvin or _leave_one_phase_K(last) or find_next_temperature_K(branch, _LONGEST_STEP / 2)
-    )
-    if kelvin is None:
+    next_K = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
+    next_K = next_K or _leave_one_phase_K(last)
+    next_K = next_K or find_next_temperature_K(branch, _LONGEST_STEP / 2)
+    if next_K is None:
         melt.ending = "no further temperature can be chosen"
         return False
     ends_K = last.temperature_K * (1 + _LONGEST_STEP * np.array([-1, 1]))
-    kelvin = round(float(np.clip(kelvin, *ends_K)), 1)
-    if kelvin in melt.temperatures_K or len(melt.temperatures_K) >= settings.state.at_most:
-        melt.ending = f"the next temperature would be {kelvin:g} K; raise at_most in [state]"
+    next_K = round(float(np.clip(next_K, *ends_K)), 1)
+    if next_K in melt.temperatures_K or len(melt.temperatures_K) >= settings.state.at_most:
+        melt.ending = f"the next temperature would be {next_K:g} K; raise at_most in [state]"
         return False
-    melt.temperatures_K += (kelvin,)
+    melt.temperatures_K += (next_K,)
     melt.steps += (settings.run.production_steps,)
-    logger.info(f"{name_melt(melt.fraction)}: next temperature {kelvin:g} K")
+    logger.info(f"{name_melt(melt.fraction)}: next temperature {next_K:g} K")
     return True
 
 

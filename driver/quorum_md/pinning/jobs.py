@@ -34,8 +34,8 @@ from .plan import MeltPlan, Plan
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
 LOG = "log.lammps"
-_PINNED_PER_BULK = 20  # ratio of their steps, in a run with a goal
-# A checkpoint without a number lacks "outside_data". Only a job with walls has version 2.
+_PINNED_PER_BULK = 20  # steps of a pinned run per step of its bulk runs, in a run with a goal
+# A checkpoint without a version lacks "outside_data". Only a job with walls has version 2.
 _FORMAT = Format("quorum-md pin", 2)
 # columns that an engine reports, before the member energies; pressures are as the barostat sees
 ROW = (
@@ -43,7 +43,7 @@ ROW = (
     "pxx_GPa", "pyy_GPa", "pzz_GPa", "q", "bias_eV",
 )  # fmt: skip
 COLUMNS = ("time_fs", *ROW)
-_OF_WALL = "wall_"  # start of the name of a wall's column
+_WALL_PREFIX = "wall_"  # start of the name of a wall's column
 
 
 def name_wall_columns(n_walls: int) -> list[str]:
@@ -52,7 +52,7 @@ def name_wall_columns(n_walls: int) -> list[str]:
     Each wall W(x) has three columns: its argument x, the slope dW/dx and the energy W.
     """
     ends = "argument", "slope_eV", "eV"
-    return [f"{_OF_WALL}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
+    return [f"{_WALL_PREFIX}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
 
 
 # --- List of jobs ---------------------------------------------------------------------------------
@@ -69,7 +69,7 @@ class Planned:
     number: int = 0  # index of the seed, for pinned runs
     fraction: float | None = None  # first element's share of the melt; None: as in the crystal
     factor: float = 1.0  # multiplies κ in control runs
-    steps: int = field(default=0, compare=False)  # that it records, if a goal has chosen them
+    steps: int = field(default=0, compare=False)  # recorded steps, if a goal has chosen them
 
     @property
     def name(self) -> str:
@@ -108,17 +108,21 @@ def planned_jobs(file: PinFile) -> list[Planned]:
     """
     if file.settings.has_goal:
         return _list_jobs_of_goal(file)
-    settings, liquid, known = file.settings, file.settings.liquid, temperatures(file)
+    settings = file.settings
+    liquid = settings.liquid
+    known_K = temperatures(file)
     own_K: dict[Any, Any] = dict(zip(liquid.fractions, liquid.temperatures_K, strict=False))
     bulk, pinned = [], []
-    for label, kelvin in {label_K(t): t for t in chain(known, *own_K.values())}.items():
+    for label, temperature_K in {label_K(t): t for t in chain(known_K, *own_K.values())}.items():
         for x in (None, *liquid.fractions):
-            bulk.append(Planned("liquid", kelvin, fraction=x))
-            if label in map(label_K, own_K.get(x, known)):
-                pinned += [Planned("pinned", kelvin, k, x) for k in range(len(settings.run.seeds))]
+            bulk.append(Planned("liquid", temperature_K, fraction=x))
+            if label in map(label_K, own_K.get(x, known_K)):
+                pinned += [
+                    Planned("pinned", temperature_K, k, x) for k in range(len(settings.run.seeds))
+                ]
                 factors = settings.pin.control_kappas
-                pinned += [Planned("pinned", kelvin, 0, x, factor) for factor in factors]
-        bulk.append(Planned("solid", kelvin))
+                pinned += [Planned("pinned", temperature_K, 0, x, factor) for factor in factors]
+        bulk.append(Planned("solid", temperature_K))
     return bulk + pinned
 
 
@@ -233,7 +237,7 @@ class Job(Restorable):
     @property
     def n_walls(self) -> int:
         """The number of PLUMED walls whose columns were recorded."""
-        return sum(name.startswith(_OF_WALL) for name in self.columns) // 3
+        return sum(name.startswith(_WALL_PREFIX) for name in self.columns) // 3
 
     @property
     def gaps_eV(self) -> Array:
@@ -263,7 +267,7 @@ def read_jobs(folder: str | Path) -> list[Job]:
     places = sorted(path.parent for path in Path(folder).glob(f"*/{JOB}"))
     if not places:
         raise QuorumError(f"{folder}: holds no job of interface pinning; give an output folder")
-    jobs = [read_job(place) for place in places if b"\n" in _bytes(place / SERIES)]
+    jobs = [read_job(place) for place in places if b"\n" in _read_bytes(place / SERIES)]
     begun: dict[bytes, Job] = {}
     for job in jobs:  # a copy has the same first row, even if one of the two was extended
         first = np.array([x[:1] for x in job.columns.values()]).tobytes()
@@ -274,20 +278,21 @@ def read_jobs(folder: str | Path) -> list[Job]:
 
 def read_job(folder: str | Path) -> Job:
     """Read one job folder; raises `QuorumError` if its files are missing or damaged."""
-    place, cure = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
-    content = files.read_json(place / JOB, cure)
+    place = Path(folder)
+    advice = f"put it back from a copy, or remove {folder} to run the job again"
+    content = files.read_json(place / JOB, advice)
     check_former_sites(place, content)
     settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
     job = from_table(str(place / JOB), Job, settings)
     # a job that was copied without its checkpoint has no checksum
-    saved = _FORMAT.read(place / CHECKPOINT, cure) if (place / CHECKPOINT).exists() else {}
+    saved = _FORMAT.read(place / CHECKPOINT, advice) if (place / CHECKPOINT).exists() else {}
     try:
         data = (place / SERIES).read_bytes()
         if saved.get("crc32") is not None and zlib.crc32(data[: saved["bytes"]]) != saved["crc32"]:
             raise ValueError("it fails its checksum")
         names, numbers = _table(data)
     except (OSError, ValueError) as error:
-        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {cure}") from error
+        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {advice}") from error
     bad = np.argwhere(~np.isfinite(numbers))
     if len(bad):
         row, column = bad[0]
@@ -296,7 +301,7 @@ def read_job(folder: str | Path) -> Job:
             "this run blew up; run it again with a smaller time step"
         )
         job, numbers = replace(job, status="failed", reason=reason), numbers[:row]
-    own = [*COLUMNS, *(name for name in names if name.startswith(_OF_WALL))]
+    own = [*COLUMNS, *(name for name in names if name.startswith(_WALL_PREFIX))]
     columns = {name: numbers[:, names.index(name)] for name in own}
     members = numbers[:, [k for k, name in enumerate(names) if name not in own]]
     if job.is_surrogate:  # its members say nothing of the potential
@@ -348,13 +353,13 @@ def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
             from_table(str(folder / CHECKPOINT), Departure, x) for x in checkpoint["outside_data"]
         ]
     # every block echoes its stage, and each attempt ends with the blocks of the production
-    log = _bytes(folder / LOG).decode(errors="replace")
+    log = _read_bytes(folder / LOG).decode(errors="replace")
     production = re.split("(?m)^# stage (?!produce)", log)[-1].partition("# stage produce")[2]
     first = re.search(r"(?m)^ *Step .*\n *(\d+)", production)
     return [x.moved(-int(first[1])) for x in of_looks(production.splitlines())] if first else []
 
 
-def _bytes(path: Path) -> bytes:
+def _read_bytes(path: Path) -> bytes:
     """Return the content of a file, which is empty if the file does not exist."""
     return path.read_bytes() if path.exists() else b""
 
@@ -430,7 +435,7 @@ class JobFolder:
             checkpoint = Checkpoint(**content, departures=departures if content["bytes"] else [])
             if checkpoint.state and digest != self._hash(checkpoint.state):
                 raise ValueError(f"{checkpoint.state} is not what it was")
-            data = _bytes(self.path / SERIES)[: checkpoint.bytes]
+            data = _read_bytes(self.path / SERIES)[: checkpoint.bytes]
             if len(data) != checkpoint.bytes or checkpoint.crc32 not in (None, zlib.crc32(data)):
                 raise ValueError(f"{SERIES} is not what it was")
             checkpoint.crc32 = zlib.crc32(data)
@@ -444,7 +449,7 @@ class JobFolder:
 
     def n_rows(self, at: Checkpoint) -> int:
         """Count the rows that series.dat had at the checkpoint `at`."""
-        lines = _bytes(self.path / SERIES)[: at.bytes].splitlines()
+        lines = _read_bytes(self.path / SERIES)[: at.bytes].splitlines()
         return sum(not line.startswith(b"#") for line in lines)
 
     def finish_block(self, new: Checkpoint, rows: list[str], head: str) -> None:
@@ -460,7 +465,8 @@ class JobFolder:
         if data:
             series = files.GrowingFile(self.path / SERIES, new.bytes)
             series.append(data)
-            new.crc32 = zlib.crc32(data, new.crc32 or 0 if new.bytes else 0)
+            previous_crc32 = (new.crc32 or 0) if new.bytes else 0
+            new.crc32 = zlib.crc32(data, previous_crc32)
             new.bytes = series.sync()
         with files.writing(self.path / new.state, files.CONTINUE):
             digest = self._hash(new.state)

@@ -22,10 +22,7 @@ _FORMAT = Format("quorum-md pin link", 1)
 
 @dataclass(frozen=True)
 class BulkLink:
-    """The correction from a surrogate to the potential for one bulk phase.
-
-    Energies are per atom, and are those of the potential minus those of the surrogate.
-    """
+    """The potential less its surrogate for one bulk phase, per atom."""
 
     n_evaluations: int  # of the potential
     n_atoms: int  # of the box in which it was evaluated

@@ -138,7 +138,8 @@ def point(
     either is None, all jobs are refused. `melts` are the bulk melts of all compositions at this
     temperature. See `equilibrated` for `discard`, and `refusals` for `stress_GPa`.
     """
-    first, T, x = jobs[0], jobs[0].temperature_K, jobs[0].liquid_fraction
+    first = jobs[0]
+    T, x = first.temperature_K, first.liquid_fraction
     result = Point(T, x, first_fraction(first) if x is None else x, None, None, [])
     result.size_error_eV = SIZE_ERROR_KT * first.kT_eV / first.n_atoms
     if solid is None or liquid is None:
@@ -157,7 +158,8 @@ def point(
         else:
             box = pinned_run(run, *both)
             result.runs.append(JudgedRun(job, box, checks.refusals(box, stress_GPa)))
-    good, refused = result.good, [x for run in result.runs for x in run.refused]
+    good = result.good
+    refused = [x for run in result.runs for x in run.refused]
     fraction = float(np.mean([m.solid_fraction for m in good])) if good else 0.5
     result.melt_fraction = melt_fraction(first, solid.job, fraction)
     # if no run matches the bulk runs, these may be of another potential than all the rest
@@ -442,7 +444,8 @@ def branch(points: list[Point]) -> Branch:
 def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
     """Fit T_m. Bulk runs count even at temperatures whose pinned runs are refused."""
     shifts = [p.shift for p in used if p.shift is not None]
-    if by_covariance := len(shifts) < len(used):
+    by_covariance = len(shifts) < len(used)
+    if by_covariance:
         shifts = [p.covariance for p in used if p.covariance is not None]
     T, mu, error = columns(used, "temperature_K", "delta_mu_eV", "error_eV")
     fusion = [p.fusion for p in points if p.fusion is not None and p.fusion.enthalpy_eV.error > 0]
@@ -455,9 +458,8 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
         enthalpy_shifts=of_members if len(of_members) == len(used) else (),
     )  # fmt: skip
-    doubts = [
-        *dict.fromkeys([*_list_model_doubts(points), *(x for p in used for x in p.reason_details)])
-    ]
+    doubts = [*_list_model_doubts(points), *(x for p in used for x in p.reason_details)]
+    doubts = list(dict.fromkeys(doubts))  # without repetitions
     if shifts and by_covariance:
         doubts += [
             Reason(

@@ -1,8 +1,9 @@
 """Whether the interfaces of pinned runs have moved enough for their error to hold.
 
-An interface may take a hundred times longer to move than Q takes to vibrate. A run that is shorter
-than that keeps the offset of its start, and shows only the small error of the vibrations. Starts
-from both sides turn that offset into scatter. Runs from one side need more evidence.
+An interface may take a hundred times longer to move than Q takes to vibrate. A shorter run keeps
+the offset with which it started, and shows only the small error of the vibrations. If runs start
+from both sides (with too much and with too little crystal), the offset shows as scatter between
+them. Runs from one side need more evidence.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from .bulk import Mean, PinnedRun, mean_of
 _INDEPENDENT_FROM_ONE_SIDE = 50.0  # values of a count of crystalline atoms
 _LEAST_VARIANCE = 0.85  # of Q over kT/κ, two standard errors above the measured one
 _LEAST_MOTION = 0.25  # part of the variance that a free interface gives to the energy
-_GAP_ERRORS = 3.0  # by which the two sides may differ
+_GAP_ERRORS = 3.0  # standard errors by which the two sides may differ
 _ADVICE = "run longer, or give [goal], whose runs start from both sides"
 
 
@@ -70,8 +71,12 @@ def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
             f"{least:.0f}), so that the error is uncertain"
         )
     else:
-        describe = _describe_energy if is_wave else _describe_variance
-        fact = _describe_gap(runs) if is_two_sided else describe(runs)
+        if is_two_sided:
+            fact = _describe_gap(runs)
+        elif is_wave:
+            fact = _describe_energy(runs)
+        else:
+            fact = _describe_variance(runs)
         fact = fact and f"{place}: {fact}, so that the interfaces may not have left their start"
     advice = "run longer" if is_two_sided else _ADVICE
     return [Reason(Kind.SHORT_RUN, fact, advice)] if fact else []

@@ -56,7 +56,8 @@ class Ready:
 
     def files(self) -> dict[str, str]:
         """Return the digests of the files that a run reads, keyed by file name."""
-        own, (name, _, digest) = Path(self.file.path).name, self.fixed["potential"].rpartition(" ")
+        own = Path(self.file.path).name
+        name, _, digest = self.fixed["potential"].rpartition(" ")
         return {
             **self.fixed.get("plumed", {}),
             **self.fixed.get("potential_files", {}),
@@ -75,7 +76,9 @@ def make_ready(file: PinFile, scratch: Path | None = None) -> Ready:
     Raises:
         QuorumError: a check fails.
     """
-    settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
+    settings = file.settings
+    order = settings.order_parameter
+    box = build_box(file)
     if not (settings.crystal.file or settings.crystal.lattice_A):
         box = with_found_lattice(file, box)
     distance = nearest_distance(box.atoms)
@@ -131,7 +134,7 @@ def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
             )
     with warnings.catch_warnings():  # `check_variable` reports the same problems
         warnings.simplefilter("ignore", QuorumWarning)
-        return variable.prefer_native(_shaken(box.atoms, _WARM))
+        return variable.prefer_native(_displace_randomly(box.atoms, _WARM))
 
 
 def _check_left_out(variable: PlumedVariable) -> None:
@@ -230,7 +233,7 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
 
     def sampled(part: float) -> tuple[float, float, Any]:
         """Mean and deviation of Q over a few random displacements, and the atoms Q depends on."""
-        samples = [variable.evaluate(_shaken(box.atoms, part, k)) for k in range(4)]
+        samples = [variable.evaluate(_displace_randomly(box.atoms, part, k)) for k in range(4)]
         values = [value for value, _ in samples]
         felt = np.any([gradient.any(axis=1) for _, gradient in samples], axis=0)
         return float(np.mean(values)), float(np.std(values, ddof=1)), felt
@@ -241,7 +244,7 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
         disordered, std_l, felt_l = sampled(_DISORDERED)
     scale = max(abs(crystal), abs(disordered), 1e-3)
     distinct = abs(crystal - disordered) > 0.05 * scale + 3 * (std_s + std_l)
-    better = _better_lengths(box, variable) if isinstance(variable, PlumedVariable) else ""
+    better = _advise_on_cutoffs(box, variable) if isinstance(variable, PlumedVariable) else ""
     if better and distinct:
         warn(f"{variable.text}: {better}")
     if not distinct:
@@ -270,12 +273,12 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
     return crystal, disordered
 
 
-def _better_lengths(box: Box, variable: PinnedVariable) -> str:
+def _advise_on_cutoffs(box: Box, variable: PinnedVariable) -> str:
     """Return advice on how to scale the cutoffs of a variable to this crystal; "" if they fit.
 
     Scaling all lengths of the input up by a factor is the same as scaling the crystal down by it.
     """
-    phases = [_shaken(box.atoms, part) for part in (_WARM / 2, _DISORDERED)]
+    phases = [_displace_randomly(box.atoms, part) for part in (_WARM / 2, _DISORDERED)]
 
     def difference(factor: float) -> float:
         values = []
@@ -301,7 +304,7 @@ def _better_lengths(box: Box, variable: PinnedVariable) -> str:
     )
 
 
-def _shaken(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
+def _displace_randomly(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
     """Return a copy of the atoms with Gaussian displacements.
 
     Args:
@@ -363,8 +366,9 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
         QuorumError: no pinned run can pass with these bulk runs, κ is too stiff, or a given centre
             is not between the phases.
     """
-    (solid, liquid), file = bulk, ready.file
-    kelvin, center = solid.temperature_K, file.settings.pin.center
+    solid, liquid = bulk
+    file = ready.file
+    temperature_K, center = solid.temperature_K, file.settings.pin.center
     check_melt(file, solid, liquid)
     check_phases(ready, solid, liquid)
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
@@ -372,23 +376,23 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     if not min(q_s, q_l) < center < max(q_s, q_l):
         raise file.error("pin", f"center: got {center:g}, expected {q_l:g} to {q_s:g}, as in bulk")
     # Σ |∇Q|²/m of two phases, roughly
-    parts = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
-    atoms = _shaken(scaled(ready.box, mean_edges(solid)), parts)
+    displacements = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
+    atoms = _displace_randomly(scaled(ready.box, mean_edges(solid)), displacements)
     atoms = file.settings.potential.with_masses(atoms)
     gradient = ready.variable.evaluate(atoms)[1]
     inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
     timestep_fs = solid.interval_fs / file.settings.run.interval_steps
     inertia = inverse_mass * _STIFFNESS_FS2 * timestep_fs**2
-    kappa, origin = choose_kappa(file, kelvin, q_s - q_l, inertia, factor)
-    check_before_pinning(file, bulk, kappa, starts=False)
-    width = 100 * (thermal_energy_eV(kelvin) / kappa) ** 0.5 / abs(q_s - q_l)
+    kappa_eV, origin = choose_kappa(file, temperature_K, q_s - q_l, inertia, factor)
+    check_before_pinning(file, bulk, kappa_eV, starts=False)
+    width_percent = 100 * (thermal_energy_eV(temperature_K) / kappa_eV) ** 0.5 / abs(q_s - q_l)
     row = (
-        f"{kelvin:8.1f} {q_s:9.3f} ± {std_s:<6.3f}{q_l:9.3f} ± {std_l:<6.3f}{center:9.3f}  "
-        f"{kappa:11.5g}  {width:4.1f} %  {(kappa * inertia) ** 0.5:8.3f}  {origin}"
+        f"{temperature_K:8.1f} {q_s:9.3f} ± {std_s:<6.3f}{q_l:9.3f} ± {std_l:<6.3f}{center:9.3f}  "
+        f"{kappa_eV:11.5g}  {width_percent:4.1f} %  {(kappa_eV * inertia) ** 0.5:8.3f}  {origin}"
     )
     if liquid.liquid_fraction is not None:
         row += f" (melt x = {liquid.liquid_fraction:.3f})"
-    return kappa, center, row
+    return kappa_eV, center, row
 
 
 def choose_kappa(
@@ -432,15 +436,17 @@ def check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
 
 def has_frozen(ready: Ready, liquid: Job) -> bool:
     """Return whether a bulk melt has much of the order of its crystal."""
-    (crystal, disordered), q = ready.values, _q_and_std(liquid)[0]
+    crystal, disordered = ready.values
+    q = _q_and_std(liquid)[0]
     is_wave = isinstance(ready.variable, FourierMode)
-    return q > _MOLTEN if is_wave else (q - disordered) / (crystal - disordered) > _LEFT_BULK
+    return q > _MOLTEN if is_wave else (q - disordered) / (crystal - disordered) > _MAX_ORDER_BULK
 
 
 def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
     """Raise `QuorumError` if both bulk runs ended in one phase, or Q does not tell them apart."""
     (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
-    (crystal, disordered), difference = ready.values, q_s - q_l
+    crystal, disordered = ready.values
+    difference = q_s - q_l
     order = crystal - disordered
     same_way = np.sign(difference) == np.sign(order) and abs(difference) >= _SAME * abs(order)
     half_molten = isinstance(ready.variable, FourierMode) and q_l > _MOLTEN
@@ -457,9 +463,9 @@ def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
 # --- Stages of a job ------------------------------------------------------------------------------
 
 RELEASE = "release"  # the stage without a bias, at whose end a run with a goal gets its centre
-_HELD_WARMTH = 0.5  # fraction of melt_steps for warming the crystal before one half is held
+_WARM_UP_FRACTION = 0.5  # fraction of melt_steps for warming the crystal before one half is held
 # fraction of the crystal's order that may be left after melting all of it, or its upper half
-_LEFT_BULK, _LEFT_PINNED = 0.35, 0.6
+_MAX_ORDER_BULK, _MAX_ORDER_PINNED = 0.35, 0.6
 # largest |ρ_k|/√N of a melt: its mean square is S(k), which is 1 to 3 in any melt
 _MOLTEN = 4.0
 
@@ -471,39 +477,42 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
         kappa_eV: κ of the bias κ/2 (Q − a)², in eV per square of Q. Bulk jobs ignore it.
         center: the centre a of that bias.
     """
-    (crystal, disordered), box = ready.values, ready.box
-    run, kelvin = ready.file.settings.run, job.temperature_K
+    crystal, disordered = ready.values
+    box = ready.box
+    run, temperature_K = ready.file.settings.run, job.temperature_K
 
     def melting(part: float, held: int) -> Stage:
-        order, hot = disordered + part * (crystal - disordered), run.melt_K or 2 * kelvin
+        order = disordered + part * (crystal - disordered)
+        melt_K = run.melt_K or 2 * temperature_K
         if isinstance(ready.variable, FourierMode) and not held:
             order = min(order, _MOLTEN)
         limits: dict[str, Any] = {"order": order, "order_from": crystal}
-        return Stage("melt", run.melt_steps, hot, "fixed", held, fresh=True, **limits)
+        return Stage("melt", run.melt_steps, melt_K, "fixed", held, fresh=True, **limits)
 
     if job.kind == "pinned":
-        every = run.interval_steps
-        warm = max(every, int(_HELD_WARMTH * run.melt_steps) // every * every)
+        interval_steps = run.interval_steps
+        n_intervals = int(_WARM_UP_FRACTION * run.melt_steps) // interval_steps
+        warm_steps = max(interval_steps, n_intervals * interval_steps)
         steps = job.steps or run.production_steps
-        last = Stage("produce", steps, kelvin, "z", 0, kappa_eV, center, True)
-        release = Stage(RELEASE, warm, kelvin, "z", fresh=True)
+        production = Stage("produce", steps, temperature_K, "z", 0, kappa_eV, center, True)
+        release = Stage(RELEASE, warm_steps, temperature_K, "z", fresh=True)
         return [
-            Stage("warm", warm, kelvin, "fixed", fresh=True),
-            melting(_LEFT_PINNED, box.n_held),
-            Stage("cool", run.melt_steps, kelvin, "fixed", box.n_held),
+            Stage("warm", warm_steps, temperature_K, "fixed", fresh=True),
+            melting(_MAX_ORDER_PINNED, box.n_held),
+            Stage("cool", run.melt_steps, temperature_K, "fixed", box.n_held),
             *([release] if ready.file.settings.has_goal else []),
-            replace(last, name="equilibrate", steps=run.equilibration_steps, recorded=False,
+            replace(production, name="equilibrate", steps=run.equilibration_steps, recorded=False,
                     fresh=True),
-            last,
+            production,
         ]  # fmt: skip
     solid = job.kind == "solid"
     shape = "aniso" if solid and not box.cubic else "iso"
     # at the volume of the crystal a melt would freeze again
-    melt = [melting(_LEFT_BULK, 0), Stage("cool", run.melt_steps, kelvin, shape)]
+    melt = [melting(_MAX_ORDER_BULK, 0), Stage("cool", run.melt_steps, temperature_K, shape)]
     return [
         *([] if solid else melt),
-        Stage("equilibrate", run.bulk_equilibration_steps, kelvin, shape, fresh=solid),
-        Stage("produce", job.steps or run.bulk_steps, kelvin, shape, recorded=True),
+        Stage("equilibrate", run.bulk_equilibration_steps, temperature_K, shape, fresh=solid),
+        Stage("produce", job.steps or run.bulk_steps, temperature_K, shape, recorded=True),
     ]
 
 
@@ -542,7 +551,7 @@ def describe(ready: Ready) -> str:
         f"{ready.values[1]:.4g} when disordered",
         *_describe_input(ready.variable),
         f"jobs       {len(jobs)}: {len(jobs) - n_pinned} bulk, {n_pinned} pinned at "
-        f"{words(sorted({job.temperature_K for job in jobs}))} K; {_n_steps(ready)} steps\n"
+        f"{words(sorted({job.temperature_K for job in jobs}))} K; {_count_steps(ready)} steps\n"
         if jobs else "jobs       the goal chooses them, from a first guess of the melting point\n",
     ])  # fmt: skip
 
@@ -560,13 +569,14 @@ def _describe_input(variable: PinnedVariable) -> list[str]:
     return lines
 
 
-def _n_steps(ready: Ready) -> int:
+def _count_steps(ready: Ready) -> int:
     return sum(stage.steps for job in planned_jobs(ready.file) for stage in stages(ready, job))
 
 
 def list_jobs(file: PinFile) -> str:
     """Return a table of the planned jobs (number, name, status, attempt) and the next command."""
-    lines, n_left = ["# number  job                                status    attempt"], 0
+    lines = ["# number  job                                status    attempt"]
+    n_left = 0
     for number, job in enumerate(planned_jobs(file)):
         content = JobFolder(file.folder, job).content()
         status = content.get("status", "new")
@@ -597,13 +607,13 @@ def cost(ready: Ready, world: Any) -> str:
         n_pinned = sum(job.kind == "pinned" for job in planned_jobs(ready.file))
         ranks = choose_ranks_per_job(layouts, n_pinned)
     group = world.Split(world.rank // ranks, world.rank) if world.size > 1 else world
-    per_step = world.bcast(_step_s(ready, group) if world.rank < ranks else 0.0)
+    per_step = world.bcast(_measure_step_time_s(ready, group) if world.rank < ranks else 0.0)
     if ready.file.settings.has_goal:
         return (
             f"cost       {1e3 * per_step:.2f} ms per step of the crystal on {group.size} rank(s); "
             "each melt takes 50 000 steps, and ten times that if its interfaces are slow\n"
         )
-    hours, n_groups = _n_steps(ready) * per_step / 3600, max(1, world.size // ranks)
+    hours, n_groups = _count_steps(ready) * per_step / 3600, max(1, world.size // ranks)
     return (
         f"cost       {1e3 * per_step:.2f} ms per step of the crystal on {group.size} rank(s) of a "
         f"job (a melt takes about twice that): {hours:.2f} h for all, {hours / n_groups:.2f} h on "
@@ -611,7 +621,7 @@ def cost(ready: Ready, world: Any) -> str:
     )
 
 
-def _step_s(ready: Ready, group: Any) -> float:
+def _measure_step_time_s(ready: Ready, group: Any) -> float:
     """Measure the wall time of one step of the crystal on the ranks of `group`, in seconds."""
     job = Planned("solid", (*ready.file.settings.state.first_K, _TIMED_K)[0])
     scratch = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None

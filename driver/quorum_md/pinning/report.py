@@ -38,8 +38,8 @@ from .plan import Plan
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-# relative steps to the next temperature: the largest, and the one if only the direction is known
-_TRUST, _STEP = 0.05, 0.03
+_MAX_RELATIVE_STEP = 0.05  # largest relative step beyond the temperatures so far
+_STEP = 0.03  # relative step to the next temperature if only its direction is known
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ class Report(Restorable):
     @property
     def melting(self) -> MeltingPoint | None:
         """Melting point of the crystal in its own melt; None if there is none."""
-        own = [b for b in self.branches if _of_crystal(b, self.solid_fraction)]
+        own = [b for b in self.branches if _has_crystal_composition(b, self.solid_fraction)]
         return own[0].melting if own else None
 
     @property
@@ -91,28 +91,32 @@ def find_next_temperature_K(branch: Branch, step: float) -> float | None:
         step: the relative change of temperature if all runs were refused.
     """
     if not branch.used:
-        return _away_from_refused(branch.points, step)
+        return _step_away_from_refused_K(branch.points, step)
     nearest = min(branch.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
-    T, mu = nearest.temperature_K, nearest.delta_mu_eV or 0.0
+    T = nearest.temperature_K
+    delta_mu_eV = nearest.delta_mu_eV or 0.0
     if branch.melting is not None:
         root_K = branch.melting.temperature_K
-    elif nearest.fusion is not None and nearest.fusion.enthalpy_eV.value > max(0.0, -mu):
-        root_K = T - mu / ((nearest.fusion.enthalpy_eV.value + mu) / T)
+    elif nearest.fusion is not None and nearest.fusion.enthalpy_eV.value > max(0.0, -delta_mu_eV):
+        root_K = T - delta_mu_eV / ((nearest.fusion.enthalpy_eV.value + delta_mu_eV) / T)
     else:
         return None
-    kelvin = [p.temperature_K for p in branch.used]
-    return min(max(root_K, min(kelvin) * (1 - _TRUST)), max(kelvin) * (1 + _TRUST))
+    used_K = [p.temperature_K for p in branch.used]
+    lowest_K = min(used_K) * (1 - _MAX_RELATIVE_STEP)
+    highest_K = max(used_K) * (1 + _MAX_RELATIVE_STEP)
+    return min(max(root_K, lowest_K), highest_K)
 
 
-def _away_from_refused(points: list[Point], step: float) -> float | None:
+def _step_away_from_refused_K(points: list[Point], step: float) -> float | None:
     """Return a temperature above those at which boxes froze and below those where they melted."""
     kinds = {p.temperature_K: {_name_event(x) for r in p.runs for x in r.refused} for p in points}
-    froze = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
-    melted = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
-    if melted == math.inf:
-        return froze * (1 + step) or None
-    between = (froze + melted) / 2 if froze < melted else None
-    return between if froze else melted * (1 - step)
+    froze_K = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
+    melted_K = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
+    if melted_K == math.inf:
+        return froze_K * (1 + step) or None
+    if not froze_K:
+        return melted_K * (1 - step)
+    return (froze_K + melted_K) / 2 if froze_K < melted_K else None
 
 
 def _name_event(refusal: Refusal) -> str:
@@ -120,7 +124,7 @@ def _name_event(refusal: Refusal) -> str:
     return next((x for x in ("froze", "melted") if refusal.numbers.get(x)), refusal.kind)
 
 
-def _of_crystal(branch: Branch, x_s: float) -> bool:
+def _has_crystal_composition(branch: Branch, x_s: float) -> bool:
     """True if the melt has the crystal's composition, by request or by default."""
     return branch.liquid_fraction is None or abs(branch.liquid_fraction - x_s) < SAME
 
@@ -168,15 +172,16 @@ def analyse(
     for (x, T, _), p in points.items():
         search = plan.find(x)
         p.is_scout = search is not None and T != search.temperatures_K[-1]
-    common = melting.scatter(p for key, p in points.items() if not (key[2] or p.is_scout))
-    points = {key: melting.widened(p, common) for key, p in points.items()}
+    pooled_scatter = melting.scatter(p for key, p in points.items() if not (key[2] or p.is_scout))
+    points = {key: melting.widened(p, pooled_scatter) for key, p in points.items()}
     usual = {(x, T): p for (x, T, control), p in points.items() if not control}
     branches = [
         melting.branch([p for (x, _), p in usual.items() if x == melt])
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
     for branch in branches:
-        branch.shortfall = search.ending if (search := plan.find(branch.liquid_fraction)) else ""
+        search = plan.find(branch.liquid_fraction)
+        branch.shortfall = search.ending if search else ""
     pinned = pinned or jobs
     probed = read_probed_frame(Path(folder))
     branches = [
@@ -189,15 +194,22 @@ def analyse(
     counts = {element: n for element, n in crystal.counts.items() if n}
     x_s = first_fraction(crystal)
     # Δh of the crystal in its own melt, at temperatures without a pinned run in that melt
-    kelvins = {job.temperature_K for job in pinned}
-    known = {p.temperature_K for b in branches if _of_crystal(b, x_s) for p in b.points}
+    pinned_K = {job.temperature_K for job in pinned}
+    known_K = {
+        p.temperature_K for b in branches if _has_crystal_composition(b, x_s) for p in b.points
+    }
     fusions = []
     for (kind, T, _), melt in bulks.items():
         solid = bulks.get(("solid", T, None))
-        own = kind == "liquid" and abs(first_fraction(melt.job) - x_s) < SAME
-        if own and solid and T in kelvins - known and not check_bulk(solid, melt):
+        has_crystal_composition = kind == "liquid" and abs(first_fraction(melt.job) - x_s) < SAME
+        if (
+            has_crystal_composition
+            and solid
+            and T in pinned_K - known_K
+            and not check_bulk(solid, melt)
+        ):
             fusions.append(fusion(solid, [(melt, 1.0)]))
-            known.add(T)
+            known_K.add(T)
     links = [link for job in jobs if job.is_surrogate and (link := BulkLink.read(job.folder))]
     n_members = max([*(job.n_members for job in pinned), *(len(x.members_eV) for x in links)])
     return Report(
@@ -245,8 +257,8 @@ def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
 # --- Text -----------------------------------------------------------------------------------------
 
 _NEAR = 0.005  # a T_m within this relative distance of the runs does not count as extrapolated
-_AGREES = 2.5  # standard errors between slopes of the points and the enthalpies
-_EVERY = 6  # table and figure show every sixth point of the liquidus
+_MAX_SLOPE_ERRORS = 2.5  # standard errors between slopes of the points and the enthalpies
+_LIQUIDUS_STRIDE = 6  # table and figure show every sixth point of the liquidus
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
 
@@ -258,14 +270,14 @@ def lines(report: Report) -> list[str]:
         text += _wrapped(branch.shortfall and f"the goal is not reached: {branch.shortfall}")
         text.append("")
     if report.liquidus is not None:
-        text += [*_liquidus_lines(report, report.liquidus), ""]
+        text += [*_format_liquidus(report, report.liquidus), ""]
     if report.controls:
         head = "# controls: T/K    κ/eV    Δμ/meV per atom  ± sampling   against the usual runs"
         text.append(head)
         for p, z in report.controls:
             against = "" if z is None else f"   {z:+.1f} standard errors"
             kappa = p.runs[0].job.kappa_eV
-            text.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_delta_mu(p)}{against}")
+            text.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_format_delta_mu(p)}{against}")
         text.append("")
     if report.n_evaluations:
         text.append(
@@ -293,7 +305,7 @@ def _with_error(value: float, error: float) -> str:
     return " ± ".join(rounded(value, error, math.nan, 0.0)[:2])
 
 
-def _delta_mu(p: Point) -> str:
+def _format_delta_mu(p: Point) -> str:
     """Format Δμ and its error as two columns, in meV."""
     if p.delta_mu_eV is None or p.error_eV is None:
         return f"{'refused':>14}"
@@ -311,7 +323,7 @@ def _table(report: Report, branch: Branch) -> list[str]:
         bulk = f"{1e3 * by_bulk:.3f}" if np.isfinite(by_bulk) else "-"
         count = f"{len(p.good)} of {len(p.runs)}"
         of_box = "" if p.delta_mu_eV is None else f"{1e3 * p.size_error_eV:.2g}"
-        row = f"{p.temperature_K:8.1f} {_delta_mu(p):27} {of_box:>7} {bulk:>14} {count:>9}"
+        row = f"{p.temperature_K:8.1f} {_format_delta_mu(p):27} {of_box:>7} {bulk:>14} {count:>9}"
         if p.delta_mu_eV is not None:
             row += f" {sum(run.q.independent for run in p.good):12.0f}{'':16}"
             row += "search" if p.is_scout else p.verdict
@@ -338,14 +350,14 @@ def melting_lines(report: Report, branch: Branch) -> list[str]:
         text.append(f"  Δh of the members at their own melting points: {span} eV/atom")
     text += [f"  {line}" for line in describe_members(fit, _find_calibration(report, fit))]
     if branch.slope_z is not None:
-        word = "agrees with" if abs(branch.slope_z) <= _AGREES else "differs from"
+        word = "agrees with" if abs(branch.slope_z) <= _MAX_SLOPE_ERRORS else "differs from"
         relation = f"{word} the enthalpies of the bulk runs: {branch.slope_z:+.1f} standard errors"
         text.append(f"  slope of the points {relation}")
     for sentence in caveats(branch, fit):
         text += _wrapped(sentence, "  ")
     if fit.verdict != "ok" or fit.reasons:
         text.append(f"  {fit.verdict}:")
-    # longer or further runs do not help against an invalid one, so that its reason comes first
+    # Reasons that make the result invalid come first, as longer or further runs cannot fix them.
     reasons = sorted(fit.reason_details, key=lambda x: x.level != "invalid")
     return text + [line for reason in collapsed([*map(str, reasons)]) for line in _wrapped(reason)]
 
@@ -356,10 +368,12 @@ def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
 
 def caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
     """Return warnings if T_m lies outside the runs' temperatures, or the box limits its error."""
-    caveats, kelvins, T = [], [p.temperature_K for p in branch.used], fit.temperature_K
-    low, high = min(kelvins), max(kelvins)
-    if max(low - T, T - high) > max(2 * fit.statistical_error_K, _NEAR * T):
-        span = f"{low:g} K" if low == high else f"{low:g} to {high:g} K"
+    caveats = []
+    used_K = [p.temperature_K for p in branch.used]
+    T = fit.temperature_K
+    low_K, high_K = min(used_K), max(used_K)
+    if max(low_K - T, T - high_K) > max(2 * fit.statistical_error_K, _NEAR * T):
+        span = f"{low_K:g} K" if low_K == high_K else f"{low_K:g} to {high_K:g} K"
         caveats.append(f"extrapolated from pinned runs at {span}; add one at {T:.0f} K")
     if branch.size_error_K > fit.statistical_error_K / 2:
         n_atoms = branch.used[0].runs[0].job.n_atoms
@@ -390,14 +404,14 @@ def both_errors(point: MeltingPoint) -> str:
     return point.with_errors()
 
 
-def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
+def _format_liquidus(report: Report, fit: Liquidus) -> list[str]:
     curve = fit.fractions, fit.temperatures_K, fit.statistical_errors_K, fit.model_errors_K
     crystal = f"{report.elements[0]} {report.solid_fraction:.3f}"
     return [
         f"# liquidus of {crystal}: melt, T/K, ± sampling, ± model",
         *(
             f"{x:8.3f} {T:10.1f} {a:10.1f} {f'{b:.1f}' if math.isfinite(b) else '-':>10}"
-            for x, T, a, b in zip(*(column[::_EVERY] for column in curve), strict=True)
+            for x, T, a, b in zip(*(column[::_LIQUIDUS_STRIDE] for column in curve), strict=True)
         ),
         f"regular solution: Ω = {_with_error(fit.omega_eV, fit.omega_error_eV)} eV per atom, "
         f"χ² = {fit.chi2:.1f} for {fit.freedom} degrees of freedom",
@@ -408,10 +422,10 @@ def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
 def numbers(report: Report) -> dict[str, Any]:
     """Return all results for `write_report`; energies are per atom, Δμ = μ_solid − μ_liquid."""
     return _named(report, "folder elements solid_fraction n_members n_evaluations refused") | {
-        "melting": _melting_point(report, report.melting),
+        "melting": _melting_point_to_json(report, report.melting),
         "alloy": report._alloy and report._alloy.numbers(),
         "branches": [_branch(report, branch) for branch in report.branches],
-        "liquidus": report.liquidus and _liquidus(report.liquidus),
+        "liquidus": report.liquidus and _liquidus_to_json(report.liquidus),
         "controls": [{"z": z, "point": _point(p)} for p, z in report.controls],
     }
 
@@ -420,20 +434,20 @@ def _named(source: Any, names: str) -> dict[str, Any]:
     return {name: getattr(source, name) for name in names.split()}
 
 
-def _liquidus(fit: Liquidus) -> dict[str, Any]:
+def _liquidus_to_json(fit: Liquidus) -> dict[str, Any]:
     content = asdict(fit) | reasons_for_json(fit.reason_details)
     del content["reason_details"]
     return content
 
 
-def _melting_point(report: Report, fit: MeltingPoint | None) -> dict[str, Any] | None:
+def _melting_point_to_json(report: Report, fit: MeltingPoint | None) -> dict[str, Any] | None:
     return None if fit is None else members_for_json(fit, _find_calibration(report, fit))
 
 
 def _branch(report: Report, branch: Branch) -> dict[str, Any]:
     points = zip(branch.points, branch.by_bulk_eV, strict=True)
     return _named(branch, "liquid_fraction melt_fraction slope_z size_error_K shortfall") | {
-        "melting": _melting_point(report, branch.melting),
+        "melting": _melting_point_to_json(report, branch.melting),
         "no_melting_point": branch.reason,
         "at_melting": branch.at_melting and asdict(branch.at_melting),
         "points": [_point(p) | {"delta_mu_by_bulk_eV": by_bulk} for p, by_bulk in points],
@@ -514,8 +528,8 @@ def _draw_liquidus(ax: Axes, report: Report) -> None:
     fit = report.liquidus
     if fit is not None:
         curve = fit.fractions, fit.temperatures_K, fit.statistical_errors_K, fit.model_errors_K
-        x, T, sampling, model = (column[::_EVERY] for column in curve)
-        members = fit.members_K.T[::_EVERY] if len(fit.members_K) else None
+        x, T, sampling, model = (column[::_LIQUIDUS_STRIDE] for column in curve)
+        members = fit.members_K.T[::_LIQUIDUS_STRIDE] if len(fit.members_K) else None
         draw_errors(ax, x, T, sampling, model, members, label="regular solution ± sampling")
     for branch in report.branches:
         if root := branch.melting:

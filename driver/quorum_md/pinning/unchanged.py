@@ -40,13 +40,15 @@ def check_unchanged(ready: Ready, folder: JobFolder) -> None:
 
 def warn_of_changes(file: PinFile) -> None:
     """Warn if the stored jobs have another potential or pressure than their input has now."""
-    if file.settings.potential.surrogate:  # its jobs have the model, and the next run compares
+    if file.settings.potential.surrogate:  # the jobs record the surrogate; the next run checks
         return
     with suppress(QuorumError):  # an analysis does not need the files of the potential
         fixed = identify_conditions(file)
         folders = (JobFolder(file.folder, job) for job in planned_jobs(file))
-        if change := next(filter(None, (_describe_change(x, fixed, file) for x in folders)), ""):
-            warn(f"{change}; the results are those of the former input")
+        for folder in folders:
+            if change := _describe_change(folder, fixed, file):
+                warn(f"{change}; the results are those of the former input")
+                break
 
 
 def _describe_change(folder: JobFolder, fixed: dict[str, Any], file: PinFile) -> str:
@@ -56,7 +58,9 @@ def _describe_change(folder: JobFolder, fixed: dict[str, Any], file: PinFile) ->
     """
     content = folder.content()
     has_same_commands = content.get("force_field", "") == fixed.get("force_field")
-    for key, current in fixed.items() if content else ():
+    if not content:
+        return ""
+    for key, current in fixed.items():
         stored = content.get(key, [] if key == "masses_Da" else current)
         was = f"{key} {stored}, but {file.path} says {current}"
         if isinstance(stored, dict) and isinstance(current, dict):

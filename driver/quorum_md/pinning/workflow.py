@@ -67,13 +67,13 @@ from .unchanged import check_folder, check_unchanged, fixed_settings
 PREPARED = "prepared.dat"
 _NEAR = 0.005  # default relative tolerance of "find"
 # a crystal that does not melt is heated further by this factor, at most so many times
-_HOTTER, _MOST_REHEATS = 1.3, 4
+_REHEAT_FACTOR, _MOST_REHEATS = 1.3, 4
 _RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
 # Least distance of Q from the centre at the start of a run with a goal: in √(kT/κ), and as a
-# thickness of crystal in v^(1/3). An interface takes up less than that without moving.
+# thickness of crystal in v^(1/3). An interface could absorb a smaller offset without moving.
 _START_WIDTHS, _START_SPACINGS = 2.5, 1.5
 _FROZEN = "the melt has frozen"
-_CENTRAL = 0.28, 0.72  # part of the way from melt to crystal within which that centre lies
+_CENTRAL = 0.28, 0.72  # range of the centre, as a fraction of the way between the bulk Q
 _CRASHED = (
     "LAMMPS has crashed, as when an atom flies off; finished blocks are kept, so resume with the "
     "same command, and if it crashes again, start anew with a shorter timestep, a lower melt_K or "
@@ -90,7 +90,9 @@ class _JobRun:
     def __init__(self, workflow: Workflow, folder: JobFolder, at: Checkpoint) -> None:
         self.workflow, self.folder, self.at = workflow, folder, at
         job, settings = folder.job, workflow.settings
-        bulk, kappa, center, side = workflow.bulk(job), None, None, 0
+        bulk = workflow.bulk(job)
+        kappa, center = None, None
+        side = 0
         if job.kind == "pinned":
             stored = folder.content() if workflow.root else {}
             kappa, center = stored.get("kappa_eV"), stored.get("center")
@@ -167,15 +169,16 @@ class _JobRun:
 
     def _block(self) -> bool:
         """Run one block of a stage and write a checkpoint; return False if the job stops early."""
-        at, place, workflow = self.at, self.folder.path, self.workflow
+        at, job_path, workflow = self.at, self.folder.path, self.workflow
         stage, run = self.stages[at.stage], workflow.settings.run
-        # a melt that has frozen in an earlier attempt may have kept some of its order
-        n_reheats = at.hotter + at.attempt * (
-            stage.order is not None and self.about["kind"] == "liquid"
-        )
-        stage = replace(stage, temperature_K=stage.temperature_K * _HOTTER**n_reheats)
-        seed, first = self._seed(at.block + 1), at.done == 0
-        n_members, timestep_fs = self.engine.open(stage, place / at.state, seed, first)
+        n_reheats = at.hotter
+        if stage.order is not None and self.about["kind"] == "liquid":
+            # a melt that has frozen in an earlier attempt may have kept some of its order
+            n_reheats += at.attempt
+        stage = replace(stage, temperature_K=stage.temperature_K * _REHEAT_FACTOR**n_reheats)
+        seed = self._seed(at.block + 1)
+        first = at.done == 0
+        n_members, timestep_fs = self.engine.open(stage, job_path / at.state, seed, first)
         if workflow.root:
             content = {
                 **self.about,
@@ -211,9 +214,10 @@ class _JobRun:
         if at.done >= stage.steps:
             self._end_stage(stage)
         at.state = f"state-{at.block:06d}{self.engine.suffix}"
-        self.engine.save(place / at.state)
+        self.engine.save(job_path / at.state)
         if workflow.root:
-            about, members = self.about, "".join(f" member_{k}_eV" for k in range(n_members))
+            about = self.about
+            members = "".join(f" member_{k}_eV" for k in range(n_members))
             columns = *COLUMNS, *name_wall_columns(len(about.get("walls", ())))
             head = (
                 f"# {about['kind']}, {about['temperature_K']:g} K, {about['pressure_GPa']:g} GPa; "
@@ -227,7 +231,9 @@ class _JobRun:
 
     def _end_stage(self, stage: Stage) -> None:
         """Go to the next stage, or repeat this one hotter if the crystal has not melted."""
-        at, order, q = self.at, stage.order, 0.0
+        at = self.at
+        order = stage.order
+        q = 0.0
         at.done = 0
         if stage.name == RELEASE and self.workflow.settings.pin.center is None:
             self._choose_side(float(self.engine.row()[ROW.index("q")]))
@@ -291,10 +297,12 @@ class Workflow(Groups):
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
         """Return a job's status and checkpoint; a finished job resumes if it needs more steps."""
         check_unchanged(self.ready, folder)
-        # a job of 0.2.0 gets the fingerprint of its commands, which a comment does not change
-        if (content := folder.content()) and "force_field" in self.ready.fixed.keys() - content:
+        # Add the fingerprint of the commands to a job that lacks it. Comments do not change it.
+        content = folder.content()
+        if content and "force_field" in self.ready.fixed.keys() - content:
             folder.write(content | {"force_field": self.ready.fixed["force_field"]})
-        at, plan = folder.checkpoint(), stages(self.ready, folder.job)
+        at = folder.checkpoint()
+        plan = stages(self.ready, folder.job)
         # trust the checkpoint, not the status: an extension may have been killed in its first block
         if at is not None and at.stage == len(plan):
             done = folder.n_rows(at) * self.settings.run.interval_steps
@@ -396,7 +404,7 @@ class Workflow(Groups):
     def _plan_more(self) -> bool:
         """Let the search or the goal add jobs; return False if it asks for none."""
         if not self.settings.has_goal:
-            return self.settings.state.temperatures_K == "find" and self._newton()
+            return self.settings.state.temperatures_K == "find" and self._add_newton_temperature()
         plan = replace(Plan.read(self.file.folder), error_K=self.settings.goal.error_K)
         has_more = advance(plan, self.settings, analysis.analyse(self.file.folder))
         plan.write(self.file.folder)
@@ -463,22 +471,22 @@ class Workflow(Groups):
                 self._warnings.add(sentence)
                 logger.info(f"warning: {job.name}: {sentence}")
 
-    def _newton(self) -> bool:
+    def _add_newton_temperature(self) -> bool:
         """Add the next temperature; False if the melting point is found, or cannot be found."""
-        state, known = self.settings.state, temperatures(self.file)
-        kelvin = analysis.analyse(self.file.folder).next_temperature_K()
-        if kelvin is None:
+        state, known_K = self.settings.state, temperatures(self.file)
+        next_K = analysis.analyse(self.file.folder).next_temperature_K()
+        if next_K is None:
             logger.info("no further temperature can be chosen; see pin analyse")
             return False
-        kelvin = round(kelvin, 1)
-        near = min(abs(kelvin - T) for T in known) <= (state.tolerance_K or _NEAR * kelvin)
-        if near and min(known) <= kelvin <= max(known):
+        next_K = round(next_K, 1)
+        near = min(abs(next_K - T) for T in known_K) <= (state.tolerance_K or _NEAR * next_K)
+        if near and min(known_K) <= next_K <= max(known_K):
             return False
-        if len(known) >= state.at_most:
-            logger.info(f"at_most = {state.at_most} are done, the next would be {kelvin:g} K")
+        if len(known_K) >= state.at_most:
+            logger.info(f"at_most = {state.at_most} are done, the next would be {next_K:g} K")
             return False
-        logger.info(f"next temperature {kelvin:g} K")
-        content = json.dumps(sorted([*known, kelvin])) + "\n"
+        logger.info(f"next temperature {next_K:g} K")
+        content = json.dumps(sorted([*known_K, next_K])) + "\n"
         write_atomically(self.file.folder / TEMPERATURES, content)
         return True
 
