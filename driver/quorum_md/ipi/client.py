@@ -34,7 +34,7 @@ from ..errors import QuorumError
 _HEADER_BYTES, _PACKET_BYTES = 12, 1 << 18
 _RETRY_S, _CONNECT_S = 0.1, 5.0  # pause between two attempts to connect, and length of an attempt
 # time to wait for a GETFORCE after POSDATA: at first, and once the server has sent both together
-_FIRST_LOOK_S, _LATER_LOOK_S = 0.02, 1.0
+_FIRST_WAIT_S, _LATER_WAIT_S = 0.02, 1.0
 _FAREWELL_S = 5.0  # time that a client which stops gives i-PI to notice
 OTHER_MODEL = b"OTHERMODEL".ljust(_HEADER_BYTES)
 _SEGMENT_MARK = b"ipi_shm_"  # first bytes in the names of i-PI's memory segments, but of no cell
@@ -69,7 +69,8 @@ def connect(address: Address, wait_s: float) -> socket.socket:
             return connection
         except OSError as error:
             connection.close()
-            left_s, reason = deadline - time.monotonic(), error.strerror or error
+            left_s = deadline - time.monotonic()
+            reason = error.strerror or error
             # a BlockingIOError means that i-PI's queue is full
             temporary = (FileNotFoundError, ConnectionError, TimeoutError, BlockingIOError)
             if not isinstance(error, temporary):
@@ -94,11 +95,11 @@ class Client:
         self.ended = ""  # how the last connection ended: "exit", "lost" or "stopped"
         self.signal = 0  # number of the signal that `stop` has received
         self._busy = False
-        self._look_s = _FIRST_LOOK_S  # 0 if GETFORCE does not come together with POSDATA
+        self._getforce_wait_s = _FIRST_WAIT_S  # 0 if GETFORCE does not come together with POSDATA
         self._shared: list[np.ndarray] = []  # i-PI's six segments of shared memory, if it uses any
 
     def stop(self, signum: int, frame: object) -> None:
-        """Signal handler: end after the present answer, or at once if it is the second signal."""
+        """Handle a signal: end after the present answer, or at once if idle or signalled before."""
         former, self.signal = self.signal, signum
         if former or not self._busy:
             raise Ended("stopped")
@@ -136,13 +137,14 @@ class Client:
         Raises `QuorumError` for messages that do not belong to the protocol, and all errors of
         *evaluate*.
         """
-        self._connection, self._unread = connection, bytearray()
+        self._connection = connection
+        self._unread = bytearray()
         self._batch_size = 0  # structures in a message; 0 until INIT
         self._takes_nan = True  # whether the server accepts NaN as the virial
         self._answer: bytes | None = None  # answer to the next GETFORCE
         self.ended = ""
         try:
-            self._converse()
+            self._answer_messages()
         except Ended as end:
             (cause,) = end.args
             self.ended = "stopped" if self.signal and cause == "lost" else cause
@@ -150,9 +152,10 @@ class Client:
             self._busy = False
             self._shared.clear()
         if self.ended == "stopped":
-            _say_farewell(connection)
+            _wait_for_server_to_close(connection)
 
-    def _converse(self) -> NoReturn:
+    def _answer_messages(self) -> NoReturn:
+        """Answer messages until `Ended` or an error is raised."""
         while True:
             header = self._read(_HEADER_BYTES).rstrip()
             if header == b"STATUS":
@@ -183,6 +186,7 @@ class Client:
                 raise _not_ipi(f"the message {header!r}")
 
     def _compute(self, batch: int) -> None:
+        """Read a message with *batch* structures, evaluate them, and keep the answer."""
         cells, positions = self._structures(batch)
         self._look_ahead()
         distinct = batch  # i-PI fills its last batch with copies of the last structure
@@ -197,7 +201,7 @@ class Client:
         self._answer = self.pack(results, positions.shape[1])
 
     def _structures(self, batch: int) -> tuple[np.ndarray, np.ndarray]:
-        """Cells (B, 3, 3) and positions (B, N, 3) from the stream or from shared memory."""
+        """Read cells (B, 3, 3) and positions (B, N, 3) from the stream or from shared memory."""
         if not self._shared:
             self._fill(16)  # enough bytes to recognise the form of POSDATA
         shared = self._shared or self._unread[8:16] == _SEGMENT_MARK
@@ -228,6 +232,12 @@ class Client:
                 ) from error
 
     def pack(self, results: Sequence[Sequence[Any]], n_atoms: int) -> bytes:
+        """Encode results as the message FORCEREADY; with shared memory, write the numbers there.
+
+        Args:
+            results: energy, forces (N, 3), virial (3, 3) and extras of each structure, in atomic
+                units.
+        """
         energies = np.array([r[0] for r in results], float)
         forces = np.array([np.reshape(r[1], (n_atoms, 3)) for r in results], float)
         virials = np.array([np.reshape(r[2], (3, 3)) for r in results], float)
@@ -250,18 +260,19 @@ class Client:
         If this process died with unread data in its socket, the connection would be reset instead
         of closed, and i-PI 3.3 would hang.
         """
-        if not self._unread and self._look_s:
-            self._connection.settimeout(self._look_s)
+        if not self._unread and self._getforce_wait_s:
+            self._connection.settimeout(self._getforce_wait_s)
             try:
                 self._receive()
             except TimeoutError:
-                self._look_s = 0.0
+                self._getforce_wait_s = 0.0
             finally:
                 self._connection.settimeout(None)
         if self._unread:
-            self._look_s = _LATER_LOOK_S
+            self._getforce_wait_s = _LATER_WAIT_S
 
     def _number(self, what: str, least: int, most: int) -> int:
+        """Read an int32 that counts *what*; raises `QuorumError` if it is out of range."""
         number = int(np.frombuffer(self._read(4), np.int32)[0])
         if not least <= number <= most:
             raise _not_ipi(f"{number} {what}")
@@ -295,7 +306,7 @@ class Client:
             raise Ended("lost") from error
 
 
-def _say_farewell(connection: socket.socket) -> None:
+def _wait_for_server_to_close(connection: socket.socket) -> None:
     """Wait until i-PI closes its side. Closing while it sends would reset the connection."""
     deadline = time.monotonic() + _FAREWELL_S
     try:

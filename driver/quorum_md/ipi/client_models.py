@@ -44,10 +44,10 @@ class ClientModels:
                 )
 
     def listen(self, simulation: Any, fail: Callable[[QuorumError], NoReturn]) -> None:
-        """Let all sockets show their replies before i-PI uses them.
+        """Check the model that each reply of a socket client names, before i-PI uses the reply.
 
-        A second model before the end of the first step may be the intended one, so *fail* ends
-        i-PI. A later one raises `OtherModelError`.
+        If a second model appears before the end of the first step, either may be the intended one,
+        so *fail* ends i-PI. A second model that appears later raises `OtherModelError`.
         """
         for name, field in simulation.fflist.items():
             for full_name, socket in _list_sockets(name, field):
@@ -56,6 +56,7 @@ class ClientModels:
     def _hear(
         self, field: str, fail: Callable[[QuorumError], NoReturn], extras: dict[str, Any]
     ) -> None:
+        """Record the model that a reply names, and refuse it if *field* already has another."""
         model = extras.setdefault(MODEL_KEY, "")  # i-PI needs the same fields for all beads
         if not (model and isinstance(model, str)):
             return

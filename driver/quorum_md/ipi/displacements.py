@@ -17,7 +17,10 @@ _SWAP_A = 1.0  # an atom that moves farther in one step was swapped
 
 
 def record_displacements(simulation: Any) -> None:
-    """Let each system write its displacements, unless exchanges replace its atoms."""
+    """Make each system with dynamics write mean squared displacements to its properties files.
+
+    Nothing is recorded in a replica exchange, which replaces the configurations of the systems.
+    """
     if not patches.motions(simulation.smotion, "ReplicaExchange"):
         for system in simulation.syslist:
             if patches.motions(system.motion, "Dynamics"):
@@ -42,7 +45,7 @@ class _Recorder:
         self._frames = [self._read_fractions()]
 
     def follow(self, step: int) -> None:
-        """Take account of a step that is done."""
+        """Store a frame and write the displacements, if either is due after *step*."""
         if softexit.triggered:
             return
         if self._has_swaps:
@@ -70,6 +73,7 @@ class _Recorder:
         return np.asarray(positions_A @ np.linalg.inv(self._read_cell_A()))
 
     def _follow_swaps(self) -> None:
+        """Update the site of each atom that a swap has moved in the last step."""
         positions_A = self._read_positions_A()
         (swapped,) = np.nonzero(np.linalg.norm(positions_A - self._previous_A, axis=1) > _SWAP_A)
         if len(swapped):

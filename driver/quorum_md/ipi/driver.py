@@ -52,7 +52,7 @@ if not hasattr(softexit, "lock"):  # older versions end with exit code 0 after a
 
 # programs of i-PI, which would show users the traceback of an exception
 _IPI_PROGRAMS = {"i-pi", "i-pi-driver-py", "i-pi-py_driver"}
-_JOINING, _JOINED = threading.Lock(), WeakSet[Any]()  # simulations that drivers gave an alarm
+_JOINING, _JOINED = threading.Lock(), WeakSet[Any]()  # simulations that have a Lookout
 _WRITE_S = 60.0  # longest time to wait for another thread that writes RESTART
 
 
@@ -91,7 +91,11 @@ def _exit() -> NoReturn:
 
 
 def end_with_thread(failure: Any) -> None:
-    """Hook for `threading.excepthook`: end i-PI, which would wait for a dead thread forever."""
+    """End i-PI when a thread fails, because it would wait for that thread forever.
+
+    Args:
+        failure: the argument of `threading.excepthook`, which this function replaces.
+    """
     if failure.exc_type is SystemExit:
         return
     traceback.print_exception(failure.exc_type, failure.exc_value, failure.exc_traceback)
@@ -142,15 +146,15 @@ class PathDriver(Dummy_driver):
         batch = isinstance(cell, list)
         # only i-PI's own program is sure to run the simulation that the driver can find
         if softexit.hard_exit and isinstance(self.model, IpiModel) and not self.model.is_watched:
-            self._join_plain_i_pi()
+            self._attach_to_plain_i_pi()
         try:
             replies = self.model.serve(cell if batch else [cell], pos if batch else [pos])
         except QuorumError as error:
             _fail(error)
         return replies if batch else replies[0]
 
-    def _join_plain_i_pi(self) -> None:
-        """Give the simulation of this process an alarm, which only ``quorum i-pi`` does before."""
+    def _attach_to_plain_i_pi(self) -> None:
+        """Attach the extrapolation check to a run of plain i-PI; ``quorum i-pi`` does so itself."""
         with _JOINING:
             simulation = patches.simulation_with(self)
             if simulation is not None and simulation not in _JOINED:
@@ -164,7 +168,7 @@ class PathDriver(Dummy_driver):
 # Longest silence of a client at work, if the input has no <timeout>: TIMES the longest evaluation
 # so far, but at least LEAST_S. FIRST_S is for its first one, which may compile or load a model.
 TIMES, LEAST_S, FIRST_S = 20.0, 300.0, 3600.0
-# time between two looks at the sockets, if nothing happens and if forces are being computed
+# time between two checks of the sockets: when idle, and while forces are being computed
 LOOK_S, GLANCE_S = 0.5, 0.01
 # longest pause within a message, while other clients wait; time for the last message to a client
 STALL_S, FAREWELL_S = 300.0, 1.0
@@ -193,7 +197,8 @@ class ClientConnection(Driver):
         super().__init__(connection)
         self.settimeout(LOOK_S)
 
-    def _patiently(self, call: Callable[..., int], *args: Any) -> int:
+    def _call_with_retries(self, call: Callable[..., int], *args: Any) -> int:
+        """Repeat a socket call that times out; raise `Disconnected` if it fails or stalls."""
         silent_s = 0.0
         while True:
             try:
@@ -206,14 +211,19 @@ class ClientConnection(Driver):
                 raise Disconnected from error
 
     def recv_into(self, *args: Any) -> int:
-        return self._patiently(super().recv_into, *args)
+        """Receive bytes as a socket does, but raise `Disconnected` if the client is lost."""
+        return self._call_with_retries(super().recv_into, *args)
 
     def sendall(self, data: bytes) -> None:
+        """Send all bytes, or raise `Disconnected` if the client is lost.
+
+        With `one_by_one`, a GETFORCE at the end of a joined message is replaced by STATUS.
+        """
         if self.one_by_one and len(data) > HDRLEN and data.endswith(MESSAGE["getforce"]):
             data = data[:-HDRLEN] + MESSAGE["status"]
         unsent = memoryview(data)
         while unsent:
-            unsent = unsent[self._patiently(super().send, unsent) :]
+            unsent = unsent[self._call_with_retries(super().send, unsent) :]
 
     def get_status(self) -> int:
         """Ask the client for its status. `read_status` reads the answer later, without waiting."""
@@ -234,7 +244,7 @@ class ClientConnection(Driver):
             self.status = Status.Disconnected
 
     def dispatch_recv(self, request: Any) -> bool:
-        """Read the forces; false if the client has gone."""
+        """Read the forces into *request*, and return False if the client has gone."""
         if self.one_by_one:
             self.read_status()
             if not self.status & Status.HasData:
@@ -249,6 +259,7 @@ class ClientConnection(Driver):
         return self._show(super()._recv_forces_bulk_batch(natoms, n_real))
 
     def _show(self, replies: list[Any]) -> list[Any]:
+        """Pass the extras of each reply to the listener, if any, and return the replies."""
         for *_, extras in replies:
             if self._hear:
                 self._hear(extras)
@@ -284,6 +295,7 @@ class SharedMemoryClient(ClientConnection, SHMDriver):
         self._shm_prefix = f"ipi_shm_{os.getpid()}_{next(self._number)}_"
 
     def drop(self) -> None:
+        """Close the connection without a message, and free the shared memory."""
         super().drop()
         self._free_shm()
 
@@ -295,7 +307,7 @@ class Clients(InterfaceSocket):
     """
 
     wait_s = 0.0  # time without any client after which the run ends; 0 waits forever
-    lookout: Lookout | None = None  # hears what clients say about the data of their model
+    lookout: Lookout | None = None  # receives the extrapolation reports of the clients
     _hear: _Listener | None = None
     jobs: list[Any]  # for each job its request, the client at work, and the time when it began
     _last_s = 0.0  # time of the last call of `poll`
@@ -329,13 +341,15 @@ class Clients(InterfaceSocket):
 
     def poll(self) -> None:
         """Hand out waiting requests, and receive the answers that have come."""
-        heard, passed_s = True, 0.0
-        while heard and not softexit.triggered:
+        has_messages = True
+        passed_s = 0.0
+        while has_messages and not softexit.triggered:
             now_s = time.monotonic()
             # a job that was suspended does not make its clients late
-            passed_s, self._last_s = min(now_s - self._last_s, 2 * LOOK_S), now_s
+            passed_s = min(now_s - self._last_s, 2 * LOOK_S)
+            self._last_s = now_s
             self._hand_out()
-            heard = self._listen(passed_s) and bool(self.jobs or self.prlist)
+            has_messages = self._listen(passed_s) and bool(self.jobs or self.prlist)
         if self.clients or not self.prlist:
             return
         self._alone_s += passed_s
@@ -349,8 +363,9 @@ class Clients(InterfaceSocket):
             )
 
     def _hand_out(self) -> None:
+        """Remove lost clients, initialise new ones, and send waiting requests to idle ones."""
         for client in [c for c in self.clients if not c.status & Status.Up]:
-            self._give_up(client)
+            self._abandon_client(client)
             self.clients.remove(client)
             client.drop()
         free = [c for c in self.clients if c.status & FREE]
@@ -368,26 +383,31 @@ class Clients(InterfaceSocket):
                     free.remove(client)
 
     def _listen(self, passed_s: float) -> bool:
-        """Wait a moment for messages, and handle them; whether there were any."""
+        """Wait a moment for messages, handle them, and return whether there were any."""
         busy = [c for c in self.clients if c.status & Status.Up and not c.status & FREE]
-        pause_s = GLANCE_S if busy else 0.0 if self.clients or not self.prlist else LOOK_S
-        heard = {id(connection) for connection in wait([self.server, *busy], pause_s)}
+        if busy:
+            pause_s = GLANCE_S
+        elif self.clients or not self.prlist:
+            pause_s = 0.0
+        else:  # requests are waiting for a client to connect
+            pause_s = LOOK_S
+        readable = {id(connection) for connection in wait([self.server, *busy], pause_s)}
         for client in busy:
             if self.timeout > 0:
                 client.patience_s = float(self.timeout)
             else:
                 least_s = FIRST_S if client.lastreq is None else LEAST_S
                 client.patience_s = max(least_s, TIMES * self._longest_s)
-            if id(client) in heard:
+            if id(client) in readable:
                 self._receive(client)
                 continue
             client.silent_s += passed_s
             if client.silent_s > client.patience_s:
                 why = f"has said nothing for {client.silent_s:.3g} s"
-                self._give_up(client, why, "if it was at work, raise <timeout>")
-        if id(self.server) in heard:
+                self._abandon_client(client, why, "if it was at work, raise <timeout>")
+        if id(self.server) in readable:
             self._accept()
-        return bool(heard)
+        return bool(readable)
 
     def _accept(self) -> None:
         try:
@@ -409,7 +429,8 @@ class Clients(InterfaceSocket):
         if request is None:
             client.read_status()
             return
-        first, silent_s = client.lastreq is None, client.silent_s
+        first = client.lastreq is None
+        silent_s = client.silent_s
         read = client.dispatch_recv_batch if isinstance(request, list) else client.dispatch_recv
         done, why = False, ""
         try:
@@ -420,12 +441,14 @@ class Clients(InterfaceSocket):
             with suppress(Disconnected):
                 client.sendall(OTHER_MODEL)
             client.exit_on_disconnect = False  # it has never belonged to this run
-            self._give_up(client, str(error), "if it is of another job, give each its own socket")
+            self._abandon_client(
+                client, str(error), "if it is of another job, give each its own socket"
+            )
             return
         except (InvalidSize, ValueError, TypeError, MemoryError) as error:
             why = f"sent what cannot be used ({str(error) or 'another number of atoms'})"
         if not done:
-            self._give_up(client, why, "compare its structure with this input's")
+            self._abandon_client(client, why, "compare its structure with this input's")
             return
         self.jobs = [job for job in self.jobs if job[1] is not client]
         self._alone_s = 0.0
@@ -435,7 +458,7 @@ class Clients(InterfaceSocket):
             for answered in request if isinstance(request, list) else [request]:
                 self.lookout.hear(answered)
 
-    def _give_up(self, client: ClientConnection, why: str = "", advice: str = "") -> None:
+    def _abandon_client(self, client: ClientConnection, why: str = "", advice: str = "") -> None:
         """Give the jobs of a client to others. The next round removes the client."""
         if why:
             name = f" ({client.peername[0]})" if isinstance(client.peername, tuple) else ""

@@ -43,13 +43,19 @@ from .model import Models
 
 
 def describe_system(label: str, system: Any) -> LoadedSystem:
-    """Describe a system that has its atoms, by its centroids. Charges belong to force fields."""
+    """Describe an initialised system of i-PI, named *label*, for the comparison of replicas.
+
+    The positions are the centroids of the ring polymers. Charges are left out, because in i-PI they
+    belong to the force fields.
+    """
     names = np.array([str(name) for name in system.beads.names])
     positions_A = dstrip(system.beads.q).mean(axis=0).reshape(-1, 3) * BOHR_A
     dynamics = patches.motions(system.motion, "Dynamics")
-    held = np.ones(positions_A.size, dtype=bool)
+    is_fixed = np.ones(positions_A.size, dtype=bool)
     for motion in dynamics:
-        held &= np.isin(np.arange(held.size), motion.fixatoms_dof) | (motion.enstype == "nvt-cc")
+        is_fixed &= np.isin(np.arange(is_fixed.size), motion.fixatoms_dof) | (
+            motion.enstype == "nvt-cc"
+        )
     swaps = [
         Swaps(
             ~np.isin(np.arange(len(names)), patches.fixed_atoms(motion)),
@@ -67,7 +73,7 @@ def describe_system(label: str, system: Any) -> LoadedSystem:
         positions_A[order],
         dstrip(system.cell.h) * BOHR_A,
         _describe_cell_motion(dynamics),
-        held.reshape(-1, 3),
+        is_fixed.reshape(-1, 3),
         tuple(Swaps(x.atoms[order], x.species) for x in swaps),
     )
 
@@ -98,15 +104,17 @@ def _describe_cell_motion(dynamics: list[Any]) -> CellMotion:
 
 
 def barostat(system: Any) -> Any:
-    """The barostat of *system* at constant pressure or stress; None if its cell is fixed."""
+    """Return the barostat of a system at constant pressure or stress, or else None."""
     dynamics = patches.motions(system.motion, "Dynamics")
     return next((motion.barostat for motion in dynamics if motion.enstype in ("npt", "nst")), None)
 
 
 def move_pistons(moves: Iterable[tuple[Any, Any]]) -> None:
-    """Give each system the barostat's momentum of a source, scaled to its own mass and temperature.
+    """Transfer the momentum of the barostat for each pair (receiving system, source system).
 
     A momentum that stayed with its state would damp the cells, and couple the replicas.
+
+    The momentum is scaled to the barostat mass and the temperature of the receiving system.
     """
     momenta = []
     for piston, source in (map(barostat, pair) for pair in moves):
@@ -137,17 +145,25 @@ class Energies:
         self._copies: dict[int, tuple[Any, Any, list[Any]]] = {}
 
     def matrix(self, needed: np.ndarray) -> np.ndarray:
-        """All energies (S, S); those that must be evaluated are infinite unless *needed* (S, S)."""
-        energies = self._potentials(needed) + self._springs()
+        """Compute the energy in Hartree of the configuration of each state in every state.
+
+        Args:
+            needed: (S, S) mask. Elements that need a new evaluation are infinite unless set here.
+
+        Returns:
+            (S, S) energies, indexed by the state that has the configuration and the target state.
+        """
+        energies = self._compute_potentials(needed) + self._springs()
         if barostat(self._systems[0]) is not None:
-            energies += self._enthalpies()
+            energies += self._compute_cell_work()
         if self.momenta:
             momenta = [dstrip(s.nm.pnm) for s in self._systems]
             masses = [dstrip(s.nm.dynm3) for s in self._systems]
             energies += [[0.5 * (p**2 / m).sum() for m in masses] for p in momenta]
         return energies
 
-    def _potentials(self, needed: np.ndarray) -> np.ndarray:
+    def _compute_potentials(self, needed: np.ndarray) -> np.ndarray:
+        """Compute the potential energies and biases (S, S), summed over beads; see `matrix`."""
         n, n_beads = len(self._systems), self._systems[0].beads.nbeads
         weights = [  # with those of multiple time steps and of contracted beads
             np.array([c.weight * c.mts_weights.sum() * n_beads / c.nbeads for c in components])
@@ -178,7 +194,7 @@ class Energies:
         return energies
 
     def _springs(self) -> np.ndarray:
-        """Energy of each ring polymer with the springs of each state; 0 for a single bead."""
+        """Compute the energy (S, S) of each ring polymer with the springs of each state."""
         systems = self._systems
         if any(len(s.nm.open_paths) for s in systems):  # i-PI allows Trotter's springs only
             omega2 = np.array([s.nm.omegan2 for s in systems])
@@ -188,8 +204,8 @@ class Energies:
         constants = np.array([dstrip(s.nm.omegak2) for s in systems])
         return 0.5 * np.array(squares) @ constants.T
 
-    def _enthalpies(self) -> np.ndarray:
-        """Work of each cell against the pressure or stress of each state, times the beads."""
+    def _compute_cell_work(self) -> np.ndarray:
+        """Compute the work (S, S) of each cell against each pressure or stress, times the beads."""
         result = np.empty((len(self._systems),) * 2)
         for state, piston in enumerate(map(barostat, self._systems)):
             for holder, system in enumerate(self._systems):
@@ -204,7 +220,7 @@ class Energies:
 
 
 def _energies(components: list[Any], used: Any) -> np.ndarray:
-    """Energies of components, summed over beads; 0, without an evaluation, if not *used*."""
+    """Return the energy of each component, summed over beads; 0, unevaluated, if not *used*."""
     return np.array([c.pot if yes else 0.0 for c, yes in zip(components, used, strict=True)])
 
 
@@ -213,7 +229,7 @@ ENSEMBLES = ("nvt", "nvt-cc", "npt", "nst")
 
 
 def left_to_ipi(systems: list[Any]) -> str:
-    """Reason to leave an exchange between *systems* to i-PI's own ``remd``; "" if there is none."""
+    """Return why i-PI's own ``remd`` must do the exchange between *systems*, or else ""."""
     for system in systems:
         if np.any(np.asarray(system.ensemble.hweights) != 1):
             return "hamiltonian_weights other than 1 do not act on its forces; use <force weight=…>"
@@ -223,16 +239,22 @@ def left_to_ipi(systems: list[Any]) -> str:
     return ""
 
 
-CHECKED_FORMAT = 2  # of the state of an exchange whose replicas have met its condition
+CHECKED_FORMAT = 2  # marks the stored state of replicas that have passed `compare_systems`
 
 
 def check_exchange(
     path: str, smotion: Any, systems: patches.Labelled, _stored: Mapping[str, Any] | None = None
 ) -> bool:
-    """True if *smotion* is a replica exchange that this package does.
+    """Check a replica exchange, and return whether this package will carry it out.
 
-    A warning tells if it is left to i-PI. Systems that cannot exchange their configurations raise
-    `QuorumError`. *_stored* is the state in the checkpoint of a run that has begun.
+    A warning is given if it is left to i-PI.
+
+    Args:
+        smotion: i-PI's <smotion>; without a ``remd`` in it, the result is False.
+        _stored: the state in the checkpoint, if the run has begun.
+
+    Raises:
+        QuorumError: the systems cannot exchange their configurations.
     """
     exchanges = patches.motions(smotion, "ReplicaExchange")
     if not exchanges:
@@ -257,19 +279,26 @@ def check_exchange(
 
 
 def has_met_condition(stored: Mapping[str, Any]) -> bool:
-    """Return whether the state in a checkpoint is of replicas that have met the condition."""
+    """Return whether a checkpoint's state records that its replicas passed `compare_systems`."""
     exchange = stored.get(ExchangeRun.name)
     return isinstance(exchange, dict) and exchange.get("format") == CHECKED_FORMAT
 
 
 def compare_systems(systems: patches.Labelled, is_arranged_alike: bool = False) -> list[Reason]:
+    """List the differences between systems that make an exchange of configurations invalid.
+
+    Args:
+        is_arranged_alike: the arrangements of the atoms were equal when the run began, and are
+            not compared again.
+    """
     loaded = [describe_system(label, system) for label, system in systems]
     return find_differences(loaded, is_arranged_alike=is_arranged_alike)
 
 
 def _check_layout(path: str, systems: patches.Labelled) -> None:
     """Raise `QuorumError` unless the positions of each system fit the beads of all others."""
-    first, reference = systems[0][0], _describe_layout(systems[0][1])
+    first = systems[0][0]
+    reference = _describe_layout(systems[0][1])
     for label, system in systems:
         where = f"{path}: [system] {label}"
         _check_motion(where, system)
@@ -282,7 +311,9 @@ def _check_ladder(path: str, systems: patches.Labelled) -> None:
     """Warn of equal states, and of pressures that neither rise nor fall from state to state."""
     known: dict[Any, str] = {}
     for label, system in systems:
-        if (same := known.setdefault((system.ensemble.temp, _others(system)), label)) != label:
+        state = (system.ensemble.temp, _others(system))
+        same = known.setdefault(state, label)
+        if same != label:
             warn(f"{path}: [remd] {same} and {label} are the same state; change or drop one")
     pressures = [system.ensemble.pext for _, system in systems]
     one_temperature = len({system.ensemble.temp for _, system in systems}) == 1
@@ -293,7 +324,7 @@ def _check_ladder(path: str, systems: patches.Labelled) -> None:
 
 
 def _describe_layout(system: Any) -> dict[str, Any]:
-    """Return what an exchange takes for granted, as it moves only numbers; by names for errors."""
+    """Return what must agree in all systems, as only numbers move; keys are for messages."""
     dynamics = patches.motions(system.motion, "Dynamics")
     return {
         "beads": system.beads.nbeads,
@@ -326,14 +357,18 @@ def _check_motion(where: str, system: Any) -> None:
 
 
 def _others(system: Any) -> str:
-    """Text with all conditions of a state except its temperature."""
-    ensemble, components = system.ensemble, [*system.fcomp, *(system.ensemble.bcomp or [])]
+    """Describe all conditions of a state except its temperature, for comparison with others."""
+    ensemble = system.ensemble
+    components = [*system.fcomp, *(system.ensemble.bcomp or [])]
     weights = [(c.ffield, float(c.weight)) for c in components]
     return f"{ensemble.pext} {ensemble.stressext} {ensemble.bweights} {weights}"
 
 
 def ladder(systems: list[Any]) -> list[int]:
-    """Order in which neighbours exchange: by temperature if only that differs, else as given."""
+    """Order the indices of the systems: by temperature if nothing else differs, else as given.
+
+    Neighbours in this order exchange.
+    """
     others = set(map(_others, systems))
     order = list(range(len(systems)))
     return order if len(others) > 1 else sorted(order, key=lambda i: systems[i].ensemble.temp)
@@ -358,14 +393,22 @@ class ExchangeRun:
         expect(bare, "filename", self.filename, "a name without a folder")
 
     def take_over(self, path: str, simulation: Any, models: Models, seed: int, stored: Any) -> bool:
-        """Take over the exchange before i-PI binds its objects; False if there is none to take."""
+        """Take over the exchange before i-PI binds its objects; False if there is none to take.
+
+        Args:
+            path: the input, for messages.
+            models: force fields that may evaluate all systems in one batch.
+            stored: the result of `state` from a checkpoint, or None.
+        """
         exchanges = patches.motions(simulation.smotion, "ReplicaExchange")
         if not exchanges or left_to_ipi(simulation.syslist):
             return False
         (self._smotion,) = exchanges
-        n, key = len(simulation.syslist), patches.stream_key(seed, 0, patches.EXCHANGES)
+        n = len(simulation.syslist)
+        key = patches.stream_key(seed, 0, patches.EXCHANGES)
         self._exchange = Exchange(n, key, self.scheme, self.per_attempt)
-        self._mixing, self.begin = Mixing(n), f"seed {seed}"
+        self._mixing = Mixing(n)
+        self.begin = f"seed {seed}"
         if stored is not None:
             self._exchange.restore(stored["decisions"])
             if sorted(self._exchange.permutation) != list(range(n)):
@@ -383,7 +426,7 @@ class ExchangeRun:
         return True
 
     def after_binding(self, simulation: Any) -> str:
-        """Take over the steps, open the files, and return a line that says so."""
+        """Replace i-PI's exchange step, open the output files, and return a line for the log."""
         order = ladder(simulation.syslist)
         self._systems = systems = [simulation.syslist[index] for index in order]
         names = [s.prefix or f"state{i}" for i, s in zip(order, systems, strict=True)]
@@ -406,15 +449,16 @@ class ExchangeRun:
         )
 
     def step(self, step: int | None = None) -> None:
-        """Exchange step, which i-PI calls after all systems have moved."""
-        now, stride = step or 0, self._smotion.stride  # the stride need not be a whole number
+        """Attempt an exchange if one is due; i-PI calls this after all systems have moved."""
+        now = step or 0
+        stride = self._smotion.stride  # the stride need not be a whole number
         if stride <= 0 or (now + 1) // stride == now // stride:
             return
         before = self._exchange.permutation
         energies = self._energies.matrix(self._exchange.needed())
-        kelvin = np.array([system.ensemble.temp for system in self._systems])
-        u = energies / (Constants.kb * self._systems[0].beads.nbeads * kelvin)
-        self._move(self._exchange.decide(u), kelvin)
+        temperatures = np.array([system.ensemble.temp for system in self._systems])
+        reduced_energies = energies / (Constants.kb * self._systems[0].beads.nbeads * temperatures)
+        self._move(self._exchange.decide(reduced_energies), temperatures)
         after = self._exchange.permutation
         self._mixing.add(after)
         if not np.array_equal(after, before):
@@ -480,4 +524,5 @@ class ExchangeRun:
             self._write_statistics()
 
     def state(self) -> dict[str, Any]:
+        """Return the state of the exchange and its mixing statistics, for a checkpoint."""
         return {"decisions": self._exchange.state(), "mixing": self._mixing.state()}

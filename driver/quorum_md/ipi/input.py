@@ -58,22 +58,28 @@ def read_input(path: str) -> str:
 
 
 def read_instructions(text: str) -> list[tuple[str, str]]:
-    """Names (without ``quorum-``) and contents of all ``<?quorum-… …?>`` in an input."""
+    """List the name (without ``quorum-``) and content of each ``<?quorum-… …?>`` in an input."""
     return _INSTRUCTION.findall(_COMMENT.sub("", text))
 
 
 def instruction(name: str, content: str) -> str:
-    """The line ``<?quorum-name content?>``; *content* must not contain ``?>``."""
+    """Format the line ``<?quorum-name content?>``; *content* must not contain ``?>``."""
     return f"<?quorum-{name} {content}?>\n"
 
 
 def from_words(where: str, kind: type[T], given: Mapping[str, Any]) -> T:
-    """Make the dataclass *kind* from texts, or from the values that i-PI has read them as."""
+    """Make the dataclass *kind* from named values, given as texts or as i-PI has parsed them.
+
+    Bad values raise a `QuorumError` that begins with *where*.
+    """
     return from_table(where, kind, given)
 
 
 def read_options(path: str, text: str, name: str, kind: type[T]) -> T:
-    """Make the dataclass *kind* from ``<?quorum-name …?>``; `QuorumError` for unknown options."""
+    """Make the dataclass *kind* from the attributes of ``<?quorum-name …?>`` in *text*.
+
+    Unknown options raise a `QuorumError` that names the input *path*.
+    """
     instructions = read_instructions(text)
     for target, _ in instructions:
         if target not in (*OPTIONS, *STATES):
@@ -88,25 +94,28 @@ def read_options(path: str, text: str, name: str, kind: type[T]) -> T:
 
 
 def copy_options(text: str) -> str:
-    """The lines with options of an input, for its checkpoints."""
+    """Extract the lines with this package's options from an input, for its checkpoints."""
     options = [line for line in read_instructions(text) if line[0] in OPTIONS]
     return "".join(instruction(*line) for line in options)
 
 
 def checksum(text: str) -> str:
-    """SHA-256 of the atoms, cells and random numbers in a checkpoint."""
+    """Compute the SHA-256 of the atoms, cells and random numbers in the text of a checkpoint."""
     return sha256("".join(match[0] for match in _STATE.finditer(text)).encode()).hexdigest()
 
 
 def state_line(name: str, state: Mapping[str, Any]) -> str:
-    """The line of a checkpoint that holds a *state* for `read_state`; arrays become lists."""
+    """Format *state* as the line ``<?quorum-name …?>`` for `read_state`; arrays become lists."""
     # "?>" would end the instruction
     text = to_json(state, default=methodcaller("tolist"))
     return instruction(name, text.replace(">", "\\u003e"))
 
 
 def read_state(path: str, text: str, name: str) -> dict[str, Any]:
-    """State of this package in a checkpoint, empty if it has none; `QuorumError` if damaged."""
+    """Read the line ``<?quorum-name …?>`` from the *text* of the checkpoint *path*.
+
+    Returns an empty dictionary if there is no such line, and raises `QuorumError` if it is damaged.
+    """
     instructions = dict(read_instructions(text))
     if name not in instructions:
         return {}
@@ -124,16 +133,18 @@ def read_state(path: str, text: str, name: str) -> dict[str, Any]:
 
 
 def file_name(simulation: Any, name: str, system: Any = None) -> str:
-    """The file *name* with the prefixes that i-PI gives its own files."""
+    """Return *name* with the prefixes that i-PI gives its files, and that of *system* if given."""
     prefix = simulation.outtemplate.prefix
     name = f"{prefix}.{name}" if prefix else name
     return f"{system.prefix}_{name}" if system is not None and system.prefix else name
 
 
 def open_table(path: str, header: str, resumed_at: int) -> tuple[Any, bool]:
-    """Open a table to append rows, which begin with a step.
+    """Open a table for appending rows that each begin with a step number.
 
-    A run that goes on after the step *resumed_at* keeps the complete rows up to there.
+    Args:
+        header: text at the top of a new file.
+        resumed_at: step after which the run resumes, or 0. Complete rows up to it are kept.
 
     Returns:
         The open file, and whether it is new.

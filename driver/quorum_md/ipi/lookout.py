@@ -1,8 +1,8 @@
-"""The alarm inside i-PI's process, where steps, systems and their files are known.
+"""Extrapolation checks inside i-PI's process, where steps, systems and their files are known.
 
-Systems of an ``<ffdirect>`` are looked at between two steps, so that no trial of a swap is seen.
-Clients on sockets look for themselves, and say in their extras what they find. Either way, a
-comment in the properties files tells `quorum reweight`.
+Systems of an ``<ffdirect>`` are checked between two steps, so that no trial of a swap is seen.
+Clients on sockets check for themselves, and report the result in their extras. Either way, a
+comment in the properties files passes the warning on to `quorum reweight`.
 """
 
 from collections import deque
@@ -21,9 +21,11 @@ from .model import STOP, IpiModel
 
 
 class Lookout:
-    """Alarm of all systems of a simulation, which it joins when it is made.
+    """Extrapolation check for all systems of a simulation; it attaches itself when it is made.
 
-    *fail* ends i-PI with an error. *note* gets each line that says that the run is outside.
+    Args:
+        fail: ends i-PI with an error.
+        note: is called with each line that reports extrapolation.
     """
 
     def __init__(
@@ -33,7 +35,9 @@ class Lookout:
         note: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._note = note
-        self._simulation, self._fail, self._has_warned = simulation, fail, False
+        self._simulation = simulation
+        self._fail = fail
+        self._has_warned = False
         self._heard: deque[tuple[Any, str]] = deque()  # systems, and the findings of clients
         self._watched: list[tuple[Any, IpiModel, History]] = []
         for name, field in simulation.fflist.items():
@@ -48,6 +52,7 @@ class Lookout:
         patches.after_every_step(simulation, self._after_step)
 
     def _after_step(self, step: int) -> None:
+        """Record the reports of clients, and check one bead of each system every `EVERY` steps."""
         while self._heard:
             system, finding = self._heard.popleft()
             self._write(system, step, finding)
@@ -68,15 +73,16 @@ class Lookout:
             self._fail(error)
 
     def hear(self, request: Any) -> None:
-        """Take note of what a client has found; called by the thread that talks to clients."""
-        said = request["result"][3].get(OUTSIDE_KEY)
-        if not (said and isinstance(said, str)):
+        """Record the extrapolation that a client reports in an answered force request of i-PI.
+
+        The thread that talks to the clients calls this method. The run ends if the client asks so.
+        """
+        report = request["result"][3].get(OUTSIDE_KEY)
+        if not (report and isinstance(report, str)):
             return
-        finding, stops, frame = said.partition(STOP)
-        system, step = (
-            patches.system_that_asks(self._simulation, request),
-            self._simulation.step + 1,
-        )
+        finding, stops, frame = report.partition(STOP)
+        system = patches.system_that_asks(self._simulation, request)
+        step = self._simulation.step + 1
         if stops:
             self._write(system, step, finding)
             self._fail(

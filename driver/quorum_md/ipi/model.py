@@ -39,17 +39,27 @@ Arrays = Sequence[np.ndarray]
 # energy, forces (N, 3), virial (3, 3) = minus stress times volume, and extras, a JSON object
 Reply = tuple[float, np.ndarray, np.ndarray, str]
 
-# Field of a client's extras: "" or the finding of its alarm. If the run is to stop, _STOP and words
-# on the frame follow. i-PI needs the same fields for all beads.
+# The field OUTSIDE_KEY of a client's extras describes any extrapolation. Otherwise it is "", as
+# i-PI needs the same fields for all beads. If the run is to stop, STOP and a note on the frame
+# follow.
 STOP = "; stop: "
-# structures between two looks of a client: a prime, so that all beads and systems have their turn
+# structures between two extrapolation checks: a prime, so that all beads and systems get a turn
 LOOK_EVERY = EVERY + 1
 _N_PLACES = 256  # structures of other beads and systems that may come between a step and its swaps
 _warn_once_if_single = lru_cache(maxsize=8)(warn_if_single)
 
 
 def to_reply(energy_eV: float, forces_eV_A: Any, virial_eV: Any, extras: str) -> Reply:
-    """Results for one structure in the form and the atomic units of i-PI."""
+    """Convert the results for one structure to the form and the atomic units of i-PI.
+
+    Args:
+        forces_eV_A: shape (N, 3).
+        virial_eV: minus the stress times the volume, shape (3, 3).
+        extras: JSON text, which is passed on unchanged.
+
+    Returns:
+        The energy in Hartree, the forces in Hartree/Bohr, the virial in Hartree, and the extras.
+    """
     forces = np.asarray(forces_eV_A, dtype=float) * (BOHR_A / HARTREE_EV)
     virial = np.asarray(virial_eV, dtype=float) / HARTREE_EV
     return float(energy_eV) / HARTREE_EV, forces, virial, extras
@@ -73,26 +83,26 @@ SAME_A, NEAR_A = 0.01, 0.5
 class Contacts(NamedTuple):
     """Distances between neighbouring atoms, divided by the sum of their radii."""
 
-    median: (
-        float  # median over all atoms of the distance to the next one; infinite if unusually far
-    )
+    # median over all atoms of the distance to the nearest neighbour; infinite if unusually far
+    median: float
     least: float  # least distance
     nearest: str  # text that names the two nearest atoms
 
 
 def contacts(atoms: Atoms) -> Contacts:
-    """Measure the distances between neighbouring atoms."""
+    """Measure the distances between neighbouring atoms, relative to the sums of their radii."""
     radii = RADII_A[atoms.numbers]
     finder = NeighborList(cutoff=USUAL[1] * 2 * float(radii.max()), full_list=True)
     i, j, distance = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
     if not len(i):
         return Contacts(np.inf, np.inf, "")
-    ratios, ratio = distance / (radii[i] + radii[j]), np.full(len(atoms), np.inf)
-    np.minimum.at(ratio, i, ratios)
+    ratios = distance / (radii[i] + radii[j])
+    least_of_atom = np.full(len(atoms), np.inf)
+    np.minimum.at(least_of_atom, i, ratios)
     k = int(ratios.argmin())
     first, second = (f"{atom} ({atoms.symbols[atom]})" for atom in (i[k], j[k]))
     nearest = f"atoms {first} and {second} are {distance[k]:.2f} Å apart"
-    return Contacts(float(np.median(ratio)), float(ratio.min()), nearest)
+    return Contacts(float(np.median(least_of_atom)), float(least_of_atom.min()), nearest)
 
 
 def wrong_unit(atoms: Atoms, template: Atoms) -> str:
@@ -106,10 +116,12 @@ def wrong_unit(atoms: Atoms, template: Atoms) -> str:
         The probable mistake, such as "cell in angstrom"; "" if there is none.
     """
     units = {"angstrom": 1 / BOHR_A, "atomic_unit": BOHR_A}
-    guesses, median = {}, contacts(atoms).median
+    guesses = {}  # by the volume of the corrected cell
+    median = contacts(atoms).median
     if len(atoms) > 1 and not USUAL[0] < median < USUAL[1]:
         dense = product(("cell and positions", "cell", "positions"), units)
-        for part, unit in dense if median < 1 else [("cell and positions", "atomic_unit")]:
+        candidates = dense if median < 1 else [("cell and positions", "atomic_unit")]
+        for part, unit in candidates:
             other = atoms.copy()
             if "cell" in part:
                 other.set_cell(atoms.cell * units[unit])
@@ -158,23 +170,28 @@ class IpiStructures:
         self.template, self.pbc = template, pbc
         self.atoms = read_template(template)
         self.n_atoms = len(self.atoms)
-        self._batch: list[Atoms] = []  # of `compute`: new copies would cost a tenth of a small step
+        self._batch: list[Atoms] = []  # reused: new copies would cost a tenth of a small step
 
     def structure(
         self, cell_bohr: np.ndarray, positions_bohr: np.ndarray, atoms: Atoms | None = None
     ) -> Atoms:
-        """Make a structure from i-PI's cell, with its vectors as columns, and positions, in Bohr.
+        """Make a structure from the cell and the positions that i-PI sends.
 
-        It is a new copy of the template, unless *atoms* is a copy to be used again.
-        Raises `QuorumError` for another number of atoms than in the template, for numbers that are
-        not finite, and for a flat cell.
+        Args:
+            cell_bohr: cell vectors as columns, shape (3, 3).
+            positions_bohr: shape (N, 3) or (3N,).
+            atoms: a copy of the template to update in place; by default a new copy is made.
+
+        Raises:
+            QuorumError: the number of atoms differs from that of the template, a number is not
+                finite, or the cell is flat.
         """
         atoms = self.atoms.copy() if atoms is None else atoms
         self._move([atoms], [cell_bohr], [positions_bohr])
         return atoms
 
     def _move(self, batch: Sequence[Atoms], cells_bohr: Arrays, positions_bohr: Arrays) -> None:
-        """Give copies of the template i-PI's cells and positions, or refuse as `structure` does."""
+        """Set the cells and positions of copies of the template; raises as `structure` does."""
         for sent in positions_bohr:
             if np.size(sent) != 3 * self.n_atoms:
                 raise QuorumError(
@@ -188,17 +205,19 @@ class IpiStructures:
                 "i-PI sent positions or a cell that are not finite: the dynamics has blown up; "
                 "shorten the time step"
             )
-        last, pbc = b"", [False] * 3
+        previous_cell = b""
+        pbc = [False] * 3
         for atoms, cell_A, places_A in zip(batch, cells * BOHR_A, positions * BOHR_A, strict=True):
-            atoms.arrays["positions"], atoms.cell.array[:] = places_A, cell_A.T
-            if cell_A.tobytes() == last:  # beads have the same cell
+            atoms.arrays["positions"] = places_A
+            atoms.cell.array[:] = cell_A.T
+            if cell_A.tobytes() == previous_cell:  # beads have the same cell
                 atoms.pbc = pbc
                 continue
             # if ASE is the server, it sends zeros for missing cell vectors
             edges = zip(self.atoms.pbc.tolist(), cell_A.T.tolist(), strict=True)
             atoms.pbc = pbc = [self.pbc and (periodic or any(edge)) for periodic, edge in edges]
             check_cell(atoms, "i-PI's structure")
-            last = cell_A.tobytes()
+            previous_cell = cell_A.tobytes()
 
     def compute(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
         """Evaluate B structures, given by their cells (3, 3) and positions (N, 3) in Bohr.
@@ -217,7 +236,7 @@ class IpiStructures:
         return self.evaluate(structures)
 
     def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
-        """Evaluate structures of a run, as `compute` does; a potential also watches the run."""
+        """Evaluate structures of a run, as `compute` does; `IpiModel` adds extrapolation checks."""
         return self.compute(cells_bohr, positions_bohr)
 
     def check_order(self, atoms: Atoms) -> None:
@@ -227,7 +246,9 @@ class IpiStructures:
         also change the order. After some dynamics, a wrong order is therefore recognised only if
         the template has i-PI's atoms sorted by element.
         """
-        numbers, places, n = self.atoms.numbers, self.atoms.positions, len(atoms)
+        numbers = self.atoms.numbers
+        places = self.atoms.positions
+        n = len(atoms)
         if not places.any():
             return
         if self.atoms.cell.rank == 3 and atoms.cell.rank == 3:  # the cell may have grown or turned
@@ -235,23 +256,25 @@ class IpiStructures:
         i, j, distance = NeighborList(cutoff=NEAR_A, full_list=True).compute(
             np.concatenate([atoms.positions, places]), periodic_box(atoms), atoms.pbc, "ijd"
         )
-        both = (i < n) & (j >= n)
-        place = np.full(n, -1)
-        place[i[both]] = j[both] - n
-        if np.count_nonzero(both) != n or len(set(place.tolist()) - {-1}) < n:
+        is_match = (i < n) & (j >= n)
+        site_of_atom = np.full(n, -1)
+        site_of_atom[i[is_match]] = j[is_match] - n
+        if np.count_nonzero(is_match) != n or len(set(site_of_atom.tolist()) - {-1}) < n:
             return
-        elements = numbers[place]
+        elements = numbers[site_of_atom]
         moved = np.flatnonzero(elements != numbers)
         if not moved.size:
             return
-        if distance[both].max() > SAME_A:
+        if distance[is_match].max() > SAME_A:
             order = np.argsort(elements, kind="stable")
-            steps = np.diff(place[order])[np.diff(elements[order]) == 0]
-            few = np.count_nonzero(place != np.arange(n)) < max(12, n // 4) or len(steps) < 20
+            steps = np.diff(site_of_atom[order])[np.diff(elements[order]) == 0]
+            few = (
+                np.count_nonzero(site_of_atom != np.arange(n)) < max(12, n // 4) or len(steps) < 20
+            )
             if few or (steps < 0).any():
                 return
         atom, expected = (
-            f"atom {k} ({self.atoms.symbols[k]})" for k in (moved[0], place[moved[0]])
+            f"atom {k} ({self.atoms.symbols[k]})" for k in (moved[0], site_of_atom[moved[0]])
         )
         warn(
             f"{self.template}: i-PI sent the atoms of this template in another order: "
@@ -261,7 +284,7 @@ class IpiStructures:
 
 
 def committee_extras(prediction: Prediction) -> str:
-    """Extras of one structure for i-PI, as a JSON object in atomic units with all digits.
+    """Format the members' results for one structure as i-PI's extras: JSON in atomic units.
 
     Fields, with the names of i-PI 3 (Litman et al., doi:10.1063/5.0215869): ``committee_pot``
     (K numbers), ``committee_uncertainty`` (the standard deviation of the members with K - 1 in the
@@ -271,6 +294,8 @@ def committee_extras(prediction: Prediction) -> str:
 
     The mean of ``committee_pot`` is the potential that i-PI sees, except with a weighted baseline.
     Members of a calibrated model are calibrated: ``ffcommittee`` takes ``<alpha>1.0</alpha>``.
+
+    Numbers keep all their digits.
     """
     members_eV = np.asarray(prediction.member_energies_eV, dtype=float)
     extras: dict[str, object] = {"committee_pot": (members_eV / HARTREE_EV).tolist()}
@@ -310,7 +335,7 @@ class IpiModel(IpiStructures):
     collided = False  # whether a warning about atoms that are too close was given
     are_members_due = True  # False at steps whose extras nobody reads
     is_shared = False  # whether other processes on its GPU may use the same copy of the model
-    is_watched = False  # whether i-PI's own process looks at the run, so that `serve` need not
+    is_watched = False  # whether i-PI's process checks for extrapolation, so `serve` need not
 
     def __post_init__(self) -> None:
         super().__init__(self.template, self.pbc)
@@ -325,14 +350,16 @@ class IpiModel(IpiStructures):
             warn(f"{self.model} gives no stress: keep the cell fixed; pressures will be nan")
         self.alarm = alarm_of(self.model, self.potential.data_range, self.outside)
         self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
-        self._history, self._places = History(), Places(_N_PLACES)
-        self._n_served, self._next_look = 0, LOOK_EVERY
-        self._last_finding = ""  # of the latest look
+        self._history = History()
+        self._places = Places(_N_PLACES)
+        self._n_served = 0
+        self._next_look = LOOK_EVERY
+        self._last_finding = ""  # of the latest extrapolation check
         self._model_name = self._name_model()
         self._model_field = f'"{MODEL_KEY}": {json.dumps(self._model_name)}'
 
     def _name_model(self) -> str:
-        """Return words that are equal for two clients only if these give the same energies."""
+        """Return a description that two clients share only if they give the same energies."""
         order = hashlib.sha256(" ".join(self.atoms.symbols).encode()).hexdigest()[:8]
         conditions = f"template {self.atoms.get_chemical_formula()[:40]} in the order {order}"
         if not self.pbc:
@@ -345,8 +372,12 @@ class IpiModel(IpiStructures):
         return f"{self.model}, {self.potential.n_members} members, {self.n_atoms} atoms"
 
     def evaluate(self, structures: Sequence[Atoms]) -> list[Reply]:
-        """Evaluate all structures in one call of the model, which the extras name."""
-        has_virial, replies = self.potential.has_virial, []
+        """Evaluate all structures in one call of the model, and return a `Reply` for each.
+
+        The extras contain the energies of the members and the name of the model.
+        """
+        has_virial = self.potential.has_virial
+        replies = []
         self._predictions = predictions = self.potential.evaluate(
             structures,
             virial=has_virial,
@@ -368,7 +399,7 @@ class IpiModel(IpiStructures):
         return replies
 
     def look_at(self, atoms: Atoms) -> Look:
-        """Compare a structure with the range of the data, for a model that has an `alarm`."""
+        """Check a structure against the range of the training data; the model needs an `alarm`."""
         assert self.alarm is not None
         if not self.alarm.needs_members:
             return self.alarm.look(atoms, None)
@@ -376,9 +407,10 @@ class IpiModel(IpiStructures):
         return self.alarm.look(atoms, prediction.atom_member_energies_eV)
 
     def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
-        """Evaluate structures of a run, and say in the extras if it is outside the model's data.
+        """Evaluate structures of a run as `compute` does, and report extrapolation in the extras.
 
-        If the run is to stop there, i-PI is told first: the next call raises `QuorumError`.
+        If extrapolation must stop the run, the reply still goes to i-PI, and the next call raises
+        `QuorumError`.
         """
         if self.stopped:
             raise self.stopped
@@ -387,15 +419,19 @@ class IpiModel(IpiStructures):
             return replies
         for k, (energy, forces, virial, extras) in enumerate(replies):
             finding = self.alarm and self._finding(self._batch[k], self._predictions[k])
-            said = json.dumps(finding) if finding else '""'
+            finding_json = json.dumps(finding) if finding else '""'
             if self._last_finding:  # plain i-PI writes the model, but only at some steps
                 marked = mark_outside(self._model_name, self._last_finding)
                 extras = extras.replace(self._model_field, f'"{MODEL_KEY}": {json.dumps(marked)}')
-            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {said}}}'
+            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {finding_json}}}'
         return replies
 
     def _finding(self, atoms: Atoms, prediction: Prediction) -> str:
-        """Count a structure, and return the value of `OUTSIDE_KEY` for it."""
+        """Count a structure, and check it for extrapolation if a check is due.
+
+        Returns:
+            The value of `OUTSIDE_KEY` in the extras: a description of the extrapolation, or "".
+        """
         assert self.alarm is not None
         self._n_served += 1
         self._places.add(atoms.positions)
@@ -430,7 +466,7 @@ class ClientModel(IpiModel):
     is_shared = True
 
 
-Models = dict[str, IpiModel]  # models of i-PI's force fields, by the names of these
+Models = dict[str, IpiModel]  # models of i-PI's force fields, by the name of the force field
 
 
 @dataclass(eq=False)

@@ -46,7 +46,7 @@ from ..errors import QuorumError, warn
 from .input import checksum, instruction, read_input, state_line
 from .model import Reply
 
-MultiMotion.enstype = ""  # the temperature of i-PI 3.3.1 asks for it if atoms are held
+MultiMotion.enstype = ""  # the temperature of i-PI 3.3.1 asks for it if atoms are fixed
 
 
 def motions(motion: Any, kind: str = "") -> list[Any]:
@@ -60,7 +60,7 @@ def motions(motion: Any, kind: str = "") -> list[Any]:
 
 
 def fixed_atoms(motion: Any) -> np.ndarray:
-    """Numbers of the atoms that a motion holds fixed, in one coordinate at least."""
+    """Return the indices of the atoms that a motion keeps fixed in at least one coordinate."""
     return np.unique(np.asarray(motion.fixatoms_dof, dtype=int) // 3)
 
 
@@ -73,7 +73,7 @@ THERMOSTATS, EXCHANGES = 1 << 16, 1 << 17
 
 
 def stream_key(seed: int, system: int = 0, purpose: int = 0) -> int:
-    """Key of the random stream of one system and one purpose.
+    """Return the Philox key of the random stream of one system and one purpose.
 
     For system 0 and purpose 0 it is the seed itself.
     """
@@ -81,7 +81,11 @@ def stream_key(seed: int, system: int = 0, purpose: int = 0) -> int:
 
 
 def seed_of(simulation: Any) -> int:
-    """Seed of an input. A RESTART of plain i-PI has lost it, and gives a hash of its state."""
+    """Return the seed of a simulation, from 0 to 2⁶⁴ − 1.
+
+    After step 0, a hash of the generator's state is returned, because a RESTART of plain i-PI has
+    lost the seed.
+    """
     if simulation.step == 0:
         return int(simulation.prng.seed) % 2**64
     state = json.dumps(simulation.prng.state, cls=NumpyEncoder, sort_keys=True)
@@ -115,18 +119,23 @@ def extend(
     options: str,
     format_more: Callable[[], str] = str,
 ) -> None:
-    """Add a checksum, *options* and a state of this package to a *checkpoint* output of i-PI.
+    """Make a checkpoint output of i-PI also write a checksum and the state of this package.
 
-    *collect* returns the state, and is called when i-PI collects its own. A killed run leaves no
-    incomplete file.
+    A killed run leaves no incomplete file.
+
+    Args:
+        collect: returns the state; it is called whenever i-PI stores its own state.
+        options: lines with the options of this package, from `input.copy_options`.
+        format_more: returns further lines; it is called when the file is written.
     """
     status = checkpoint.status
-    store_stock, ours = status.store, collect()
+    original_store = status.store
+    our_state = collect()
 
     def store(simulation: Any) -> None:
-        nonlocal ours
-        store_stock(simulation)
-        ours = collect()
+        nonlocal our_state
+        original_store(simulation)
+        our_state = collect()
 
     def write(store: bool = True) -> None:
         # the same as in i-PI, except for the last lines
@@ -139,7 +148,7 @@ def extend(
             status.step.store(checkpoint.simul.step + 1)
         text = f"{outputs.get_identification_info_xml()}\n{status.write(name='simulation')}"
         text += instruction("sha256", checksum(text)) + options + format_more()
-        text += state_line("state", ours) if ours else ""
+        text += state_line("state", our_state) if our_state else ""
         write_atomically(f"{path}.new", text)
         if not (checkpoint.overwrite and checkpoint._continued):
             open_backup(path, "w").close()  # this renames the file of an earlier run
@@ -150,7 +159,7 @@ def extend(
 
 
 def outputs_of(simulation: Any, kind: str) -> list[Any]:
-    """List the outputs of a simulation, including RESTART, that are of a class of i-PI."""
+    """List the outputs, including RESTART, whose class is named *kind* ("PropertyOutput", …)."""
     every = [simulation.chk, *simulation.outputs]
     return [output for output in every if type(output).__name__ == kind]
 
@@ -159,7 +168,7 @@ def outputs_of(simulation: Any, kind: str) -> list[Any]:
 
 
 def components_of(*forces: Any) -> list[Any]:
-    """Force components of i-PI's ``Forces``, without the scaled copies that a bias contains."""
+    """List the force components of i-PI's ``Forces``, without the scaled copies in a bias."""
     return [c for each in forces for c in each.mforces if isinstance(c, ForceComponent)]
 
 
@@ -203,7 +212,7 @@ def copy_forces(system: Any) -> tuple[Any, Any, list[Any]]:
 
 
 def launch(components: Iterable[Any]) -> None:
-    """Start the evaluation in force fields that are waiting for a full batch."""
+    """Start the evaluation in the force fields of *components*, even if a batch is not full."""
     for field in {id(c.ff): c.ff for c in components}.values():
         if getattr(field, "request_batch", None):
             with field._threadlock:
@@ -212,12 +221,12 @@ def launch(components: Iterable[Any]) -> None:
 
 
 def lock_of(component: Any) -> Any:
-    """Lock that a thread must hold while it uses the model of a force component."""
+    """Return the lock that a thread must hold while it uses the model of a force component."""
     return component.ff._threadlock
 
 
 def is_sum_over_beads(system: Any, names: Iterable[str]) -> bool:
-    """True if the force fields *names*, summed over beads, are all of the potential of *system*."""
+    """Return whether the whole potential is the sum over beads of the force fields *names*."""
     components = system.forces.mforces
     ours = [
         c.ffield in names
@@ -239,9 +248,9 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
     Returns:
         Text that names the force fields for which this is done.
     """
-    every = [motions(system.motion) for system in simulation.syslist]
-    levels = {str(np.asarray(getattr(motion, "nmts", None))) for motion, *_ in every}
-    alike = all(len(each) == 1 for each in every) and len(levels) == 1 and levels != {"None"}
+    all_motions = [motions(system.motion) for system in simulation.syslist]
+    levels = {str(np.asarray(getattr(motion, "nmts", None))) for motion, *_ in all_motions}
+    alike = all(len(each) == 1 for each in all_motions) and len(levels) == 1 and levels != {"None"}
     text = ""
     for name in names:
         field = simulation.fflist[name]
@@ -259,12 +268,12 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
 
 
 def driver_of(field: Any) -> Any:
-    """The driver that a force field calls in this process; None if it has none."""
+    """Return the driver that a force field calls in this process, or None."""
     return getattr(getattr(field, "ff", field), "driver", None)  # ffrotations has it a level deeper
 
 
 def simulation_with(driver: Any) -> Any:
-    """The running simulation of this process that calls a driver; None if there is none yet."""
+    """Find the running simulation of this process that calls *driver*; None if none does yet."""
     for function, *_ in list(softexit.flist):
         simulation = getattr(function, "__self__", None)
         if isinstance(simulation, Simulation) and any(
@@ -275,7 +284,7 @@ def simulation_with(driver: Any) -> Any:
 
 
 def system_that_asks(simulation: Any, request: Any) -> Any:
-    """The system that waits for the answer to a request; None if that is for a trial move."""
+    """Find the system that waits for a force request; None if the request is for a trial move."""
     for system in simulation.syslist:
         if any(bead.request is request for c in components_of(system.forces) for bead in c._forces):
             return system
@@ -283,9 +292,11 @@ def system_that_asks(simulation: Any, request: Any) -> Any:
 
 
 def before_exit(conclude: Callable[[str], int]) -> None:
-    """Let a function choose the exit code, which is always 0 in i-PI, when RESTART is written.
+    """Let *conclude* choose the exit code, which is always 0 in plain i-PI.
 
-    It gets the status of the first request to end: "success", "restartable" or "bad".
+    Args:
+        conclude: is called after RESTART is written, with the status of the first request to end:
+            "success", "restartable" or "bad". It returns the exit code.
     """
     statuses: list[str] = []
     cleanup = softexit.cleanup
@@ -306,7 +317,7 @@ def before_exit(conclude: Callable[[str], int]) -> None:
 
 
 def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
-    """Call a function with the number of each step that is done, before its output is written."""
+    """Call *call* with the number of completed steps after each step, before its output."""
     run_step = simulation.run_step
 
     def step_and_call(step: int) -> None:
@@ -377,8 +388,12 @@ def parse(path: str) -> tuple[Any, Labelled]:
     """Read the input *path* (XML or JSON) into i-PI's own objects, and make its systems.
 
     Errors of i-PI raise `QuorumError`.
+
+    Returns:
+        i-PI's ``InputSimulation``, and the systems with their names as `label` gives them.
     """
-    inputs, systems = InputSimulation(), list[Any]()
+    inputs = InputSimulation()
+    systems = list[Any]()
     with i_pi_errors(path):
         text = read_input(path)
         tree = json_parse_string(text) if path.endswith(".json") else xml_parse_string(text)
@@ -395,6 +410,7 @@ def parse(path: str) -> tuple[Any, Labelled]:
 
 
 def label(systems: Iterable[Any]) -> Labelled:
+    """Pair each system with its name for messages: its prefix, or "number k" counted from 1."""
     return [(system.prefix or f"number {k}", system) for k, system in enumerate(systems, start=1)]
 
 
@@ -430,9 +446,15 @@ def load_to_step(text: str, restart: str) -> Any:
 
 
 def stepper(text: str, evaluate: Callable[..., Any]) -> Callable[[], tuple[Any, Any, Any]]:
-    """A function that makes one step of an input, whose <ffdirect> is replaced by *evaluate*.
+    """Return a function that advances an i-PI simulation by one step.
 
-    It returns the cell (3, 3) as columns, and positions and forces (beads, 3N), in atomic units.
+    Args:
+        text: XML input with one system and one <ffdirect>.
+        evaluate: replaces the driver of the <ffdirect>. It maps a cell and positions to a `Reply`.
+
+    Returns:
+        A function that returns the new cell (3, 3), with its vectors as columns, and the positions
+        and forces (beads, 3N), all in atomic units.
     """
     with quiet():
         simulation = Simulation.load_from_xml(text, read_only=True)
@@ -461,7 +483,7 @@ def stepper(text: str, evaluate: Callable[..., Any]) -> Callable[[], tuple[Any, 
 # classes are bound before, and their first frames are written to the null device.
 
 
-class _Answered(ForceField):
+class _ConstantForceField(ForceField):
     """Force field that gives the same *reply* for every structure.
 
     Without a reply, it gives zeros, and zeros for all *wanted* extras.
@@ -487,8 +509,9 @@ def try_first_step(path: str, inputs: Any, systems: Labelled, replies: Mapping[s
     """Try the first step of an input, and raise `QuorumError` if i-PI would stop there.
 
     Args:
-        replies: known replies of force fields, by their names. The others answer with zeros. Errors
-            that these may cause are only warnings.
+        inputs, systems: the results of `parse`.
+        replies: known replies of force fields, by name. Other force fields answer with zeros, so
+            that errors which the zeros may cause give only warnings.
     """
     steps = inputs.total_steps.fetch()
     if steps <= inputs.step.fetch():
@@ -507,7 +530,7 @@ def try_first_step(path: str, inputs: Any, systems: Labelled, replies: Mapping[s
     wanted = {name.strip() for name in types.split(",")} - {"", "raw"}
     names = [field.name.fetch() for kind, field in inputs.extra if kind.startswith("ff")]
     simulation = SimpleNamespace(
-        fflist={name: _Answered(name, replies.get(name), wanted) for name in names},
+        fflist={name: _ConstantForceField(name, replies.get(name), wanted) for name in names},
         output_maker=outputs.OutputMaker(),
         step=-1,
         syslist=[system for _, system in systems],

@@ -27,13 +27,18 @@ ELEMENTS = set(atomic_numbers) - {"X"}
 HOT_K, HOTTEST_K = 1e5, 3e6  # limits of usual temperatures, and of possible ones at the start
 
 
-def _lightest(system: Any) -> float:
-    """Mass of the lightest particle in electron masses."""
+def _find_lightest_mass(system: Any) -> float:
+    """Return the mass of the lightest particle, in electron masses."""
     return float(np.min(dstrip(system.beads.m)))
 
 
 def check_units(path: str, text: str, systems: Labelled) -> None:
-    """Refuse quantities without units if atomic units are impossible; warn if they are unlikely."""
+    """Refuse quantities without units if atomic units are impossible; warn if they are unlikely.
+
+    Args:
+        text: content of the input *path*, XML or JSON.
+        systems: its systems with their names, from `patches.parse`.
+    """
     if path.endswith(".json"):
         text = xml_write(json_parse_string(text).fields[0][1], "simulation")
     doubts: dict[str, str] = {}  # sentences, each with the first system that it is about
@@ -41,7 +46,7 @@ def check_units(path: str, text: str, systems: Labelled) -> None:
         where = f"{path}: [system] {label}"
         _check_masses(where, system)
         try:
-            sentences = missing_units(element, _lightest(system))
+            sentences = missing_units(element, _find_lightest_mass(system))
         except ValueError as error:  # times that are not positive
             raise QuorumError(f"{where}: {error}") from error
         for sentence, impossible in sentences:
@@ -78,7 +83,7 @@ def check_lengths(where: str, system: Any) -> None:
 
 
 def unusual_lengths(where: str, unit: str) -> str:
-    """Message for a start structure whose lengths seem to be in a wrong unit."""
+    """Word the message on wrong units of length; *unit* is the result of `wrong_unit`."""
     return (
         f"{where}: [initialize] the structure makes sense only with the {unit}; write "
         "units='angstrom' or 'atomic_unit' in <file> and <cell>"
@@ -86,21 +91,23 @@ def unusual_lengths(where: str, unit: str) -> str:
 
 
 def check_momenta(where: str, system: Any) -> None:
-    """Refuse impossible velocities at the start."""
-    if (kelvin := temperature_K(system)) > HOTTEST_K and _lightest(system) > LIGHTEST_ATOM:
+    """Raise `QuorumError`, beginning with *where*, if the start velocities are impossibly high."""
+    if (kelvin := temperature_K(system)) > HOTTEST_K and _find_lightest_mass(
+        system
+    ) > LIGHTEST_ATOM:
         raise QuorumError(
             f"{where}: [initialize] the atoms start at {kelvin:.2g} K; write units in <velocities>"
         )
 
 
 def temperature_K(system: Any) -> float:
-    """Temperature of a system, from the momenta of all beads."""
+    """Compute the kinetic temperature of a system from the momenta of all beads."""
     squares = dstrip(system.beads.p) ** 2 / dstrip(system.beads.m3)
     return KELVIN * float(squares.mean()) / system.beads.nbeads
 
 
 def describe_state(system: Any) -> str:
-    """Return the temperature and the pressure that a system holds, in words."""
+    """Describe the target temperature and pressure of a system, as in "300 K and 1 GPa"."""
     state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
     if any(motion.enstype == "npt" for motion in motions(system.motion, "Dynamics")):
         state.append(f"{unit_to_user('pressure', 'gigapascal', system.ensemble.pext):.4g} GPa")
@@ -108,7 +115,7 @@ def describe_state(system: Any) -> str:
 
 
 def conditions(system: Any) -> str:
-    """Temperature, pressure and time step of a system in words."""
+    """Describe the temperature, the pressure and the time step of a system in words."""
     dynamics = motions(system.motion, "Dynamics")
     steps = [f"{unit_to_user('time', 'femtosecond', motion.dt):.4g} fs" for motion in dynamics]
     return " in steps of ".join(filter(None, [describe_state(system), *steps[:1]]))

@@ -28,7 +28,12 @@ class DensityDriver(Dummy_driver):
         super().__init__()
 
     def compute_structure(self, cell: Any, pos: Any) -> Reply:
-        """Energy, forces and virial of one structure in atomic units, with Q as extras."""
+        """Compute the bias of one structure in atomic units, with the order parameter as extras.
+
+        Args:
+            cell: cell vectors as columns in Bohr, shape (3, 3).
+            pos: positions in Bohr, shape (N, 3).
+        """
         pull = self._restraint.evaluate(self._template.structure(cell, pos))
         extras = json.dumps({"q": pull.q})
         return to_reply(pull.energy_eV, pull.forces_eV_A, -pull.strain_eV.T, extras)

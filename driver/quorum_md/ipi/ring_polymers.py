@@ -1,4 +1,7 @@
-"""Ring polymers that i-PI moves in this process, with forces from a function. Only for statics."""
+"""Ring polymers that i-PI moves in this process, with forces from a function.
+
+Only static averages are meaningful, not the dynamics.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from .patches import stepper
 
 # from the cell (3, 3) as rows and the positions (N, 3): energy, forces (N, 3) and virial (3, 3)
 Evaluate = Callable[[Array, Array], tuple[float, Array, Array]]
-_ANGLE = 0.3  # ω Δt
+_ANGLE = 0.3  # ω Δt: the time step times the highest atomic frequency
 _BATH_STEPS, _PISTON_STEPS = 10, 10  # time of the thermostats; inverse frequency of the barostat
 _BULK = 0.2  # B v over k v^(2/3) in a close-packed crystal with the stiffness k; others are softer
 
@@ -54,7 +57,12 @@ class RingPolymers:
         self.step = stepper(_input(conditions, cell_A, positions_A, generator), in_atomic_units)
 
     def advance(self, n_steps: int) -> tuple[Array, Array, Array]:
-        """Run some steps, and return the cell, the positions and the forces in eV and Å."""
+        """Run *n_steps* steps of dynamics, at least one.
+
+        Returns:
+            The cell (3, 3) in Å with its vectors as rows, the positions (beads, N, 3) in Å, and the
+            forces (beads, N, 3) in eV/Å.
+        """
         for _ in range(n_steps):
             cell, positions, forces = self.step()
         forces = forces.reshape(self._shape) * HARTREE_EV / BOHR_A
@@ -68,11 +76,14 @@ def _list(values: Array) -> str:
 def _input(
     conditions: Conditions, cell_A: Array, positions_A: Array, generator: np.random.Generator
 ) -> str:
-    """The input of i-PI, in atomic units."""
-    (n_beads, n, _), kT_eV = positions_A.shape, thermal_energy_eV(conditions.temperature_K)
-    kT, frequency = kT_eV / HARTREE_EV, conditions.quantum_eV / HARTREE_EV
-    timestep, masses = _ANGLE / frequency, conditions.masses_Da * DALTON_ELECTRON_MASSES
-    inner = np.minimum(
+    """Format the XML input of i-PI, in atomic units; *generator* draws the momenta and a seed."""
+    n_beads, n, _ = positions_A.shape
+    kT_eV = thermal_energy_eV(conditions.temperature_K)
+    kT = kT_eV / HARTREE_EV
+    frequency = conditions.quantum_eV / HARTREE_EV
+    timestep = _ANGLE / frequency
+    masses = conditions.masses_Da * DALTON_ELECTRON_MASSES
+    inner_frequencies = np.minimum(
         2 * n_beads * kT * np.sin(np.pi * np.arange(1, n_beads) / n_beads), frequency
     )
     momenta = generator.normal(size=positions_A.shape) * np.sqrt(n_beads * kT * masses)[:, None]
@@ -100,7 +111,7 @@ def _input(
   <cell shape='(3, 3)'>{_list(cell_A.T / BOHR_A)}</cell>
   <forces><force forcefield='forces'></force></forces>
   <normal_modes transform='matrix'>
-   <frequencies style='manual'>{_list(inner)}</frequencies></normal_modes>
+   <frequencies style='manual'>{_list(inner_frequencies)}</frequencies></normal_modes>
   <motion mode='dynamics'><fixcom>False</fixcom>
    <dynamics mode='{"npt" if barostat else "nvt"}' splitting='baoab'>
     <timestep>{timestep:.17g}</timestep>{barostat}

@@ -65,7 +65,7 @@ from .swaps import SwapRun
 class CheckedInput(NamedTuple):
     """The result of the check of an input."""
 
-    models: Models  # of its force fields, by the names of these
+    models: Models  # by the name of the force field
     summary: str
     prefix: str  # of its output files
 
@@ -86,7 +86,7 @@ def check_input(path: str) -> CheckedInput:
         raise QuorumError(f"{path}: no such i-PI input; {advice}")
     with patches.quiet():
         simulation, systems = patches.parse(path)
-        fields = dict(_force_fields(path, simulation))
+        fields = dict(_check_force_fields(path, simulation))
     if not systems:
         raise QuorumError(f"{path}: [simulation] no <system> in it; add one")
     text = read_input(path)
@@ -102,25 +102,26 @@ def check_input(path: str) -> CheckedInput:
         # swaps need a temperature, and so do all dynamics whose mode does not end in nve
         motions = patches.motions(system.motion)
         modes = [getattr(motion, "enstype", None) or "nve" for motion in motions]
-        needed = patches.motions(system.motion, "AtomSwap") or any(m[-3:] != "nve" for m in modes)
-        if needed and not system.ensemble.temp > 0:
+        swap_motions = patches.motions(system.motion, "AtomSwap")
+        needs_temperature = swap_motions or any(m[-3:] != "nve" for m in modes)
+        if needs_temperature and not system.ensemble.temp > 0:
             raise QuorumError(f"{where}: [ensemble] temperature: write one that is above 0")
         if not all(np.isfinite(dstrip(array)).all() for array in (system.beads.q, system.cell.h)):
             raise QuorumError(f"{where}: [initialize] a position or the cell is not finite")
         dynamics = patches.motions(system.motion, "Dynamics")
-        baths = [(motion.enstype, type(motion.thermostat).__name__) for motion in dynamics]
-        if ("nvt", "Thermostat") in baths:  # this class does nothing
+        thermostats = [(motion.enstype, type(motion.thermostat).__name__) for motion in dynamics]
+        if ("nvt", "Thermostat") in thermostats:  # this class does nothing
             raise QuorumError(f"{where}: [dynamics] nvt has no thermostat; write one, or nve")
-        if system.beads.nbeads > 1 and "ThermoSVR" in dict(baths).values():
+        if system.beads.nbeads > 1 and "ThermoSVR" in dict(thermostats).values():
             warn(f"{where}: [dynamics] svr does not heat modes inside ring polymers; use pile_l")
         if any(map(_moves_fixed_edges, dynamics)):
             warn(f"{where}: [dynamics] baoab lets the piston move what <hfix> holds; use obabo")
         has_swaps = swaps.check(where, system)
         n_swapping += has_swaps
-        members = [name for name, (model, _) in fields.items() if isinstance(model, IpiModel)]
-        ours = [c for c in system.fcomp if c.weight and c.ffield in members]
-        summed = all("committee_pot" in c.interpolate_extras for c in ours)
-        if len({c.ffield for c in ours}) > 1 and "committee_pot" in text and not summed:
+        model_names = [name for name, (model, _) in fields.items() if isinstance(model, IpiModel)]
+        model_forces = [c for c in system.fcomp if c.weight and c.ffield in model_names]
+        summed = all("committee_pot" in c.interpolate_extras for c in model_forces)
+        if len({c.ffield for c in model_forces}) > 1 and "committee_pot" in text and not summed:
             raise QuorumError(
                 f"{where}: [forces] i-PI writes the members of the last force field alone; add "
                 "<interpolate_extras> [ committee_pot ] to each <force>, the committee's first"
@@ -132,11 +133,11 @@ def check_input(path: str) -> CheckedInput:
                 if isinstance(model, IpiBias) and name in [c.ffield for c in system.fcomp]:
                     raise QuorumError(f"{of_field}: [forces] got a bias; name it in <bias>")
                 beads[name].append(system.beads.nbeads)
-                replies[name] = _first_reply(of_field, system, model)
+                replies[name] = _evaluate_start(of_field, system, model)
                 if isinstance(model, IpiModel) and (has_exchange or has_swaps):
                     atoms = model.structure(dstrip(system.cell.h), dstrip(system.beads.q)[0])
                     check_rounding(model.potential, atoms, HARTREE_EV * system.ensemble.temp)
-        if not ours:
+        if not model_forces:
             check_lengths(where, system)
     lines = [f"{len(systems)} systems, {sum(s.beads.nbeads for _, s in systems)} beads in all"]
     for name, (model, batch) in fields.items():
@@ -165,15 +166,18 @@ def check_input(path: str) -> CheckedInput:
 
 
 def _moves_fixed_edges(dynamics: Any) -> bool:
-    """Return whether i-PI moves the cell between the noise of its piston and the mask of <hfix>."""
+    """Return whether the barostat's noise moves components of the cell that <hfix> should fix."""
     barostat = dynamics.barostat
     has_mask = dynamics.enstype in MOVING_CELL and len(getattr(barostat, "hfix", ())) > 0
     is_heated = has_mask and type(barostat.thermostat).__name__ != "Thermostat"
     return bool(is_heated and dynamics.splitting == "baoab")
 
 
-def _force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, int]]]:
-    """Name, model and batch size of each ``<ffdirect>`` that uses a driver of this package."""
+def _check_force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, int]]]:
+    """Yield (name, (model, batch size)) of each force field with a driver of this package.
+
+    Other force fields are checked for mistakes at which i-PI would crash.
+    """
     for kind, inputs in simulation.extra:
         if not kind.startswith("ff"):
             continue
@@ -217,7 +221,7 @@ def _force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, 
         yield name, (model, batch)
 
 
-def _first_reply(where: str, system: Any, model: IpiModel | IpiBias) -> Reply:
+def _evaluate_start(where: str, system: Any, model: IpiModel | IpiBias) -> Reply:
     """Evaluate the first bead of a system, after comparing its atoms with the template."""
     names, symbols = [str(name) for name in system.beads.names], list(model.atoms.symbols)
     # labels that are not elements are the user's own, and cannot be compared
@@ -346,6 +350,7 @@ class SamplingRun:
             info(line)
 
     def _state(self, simulation: Any) -> dict[str, Any]:
+        """Return the state of swaps, exchanges and random numbers for a checkpoint."""
         if not self.parts:
             return {}
         several = len(simulation.syslist) > 1
@@ -432,11 +437,11 @@ def run_ipi(
 
 
 def _lock_output(path: str, prefix: str) -> Callable[[], None]:
-    """Keep other runs from the output files with a prefix; return the function that ends this."""
+    """Lock the output files with *prefix* against other runs; return the function that unlocks."""
     name = Path(f"{prefix}.lock")
     file = name.with_name(f".{name.name}")
     try:
-        held = lock(file)
+        lock_file = lock(file)
     except QuorumError as error:
         if not isinstance(error.__cause__, BlockingIOError):
             raise
@@ -447,7 +452,7 @@ def _lock_output(path: str, prefix: str) -> Callable[[], None]:
 
     def release() -> None:
         file.unlink(missing_ok=True)
-        held.close()
+        lock_file.close()
 
     return release
 
@@ -497,6 +502,7 @@ class HeatCheck:
         ]
 
     def active(self) -> bool:
+        """Return whether the temperatures are checked at this step, as at every tenth."""
         return bool((self._simulation.step + 1) % 10 == 0)
 
     def write(self) -> None:
@@ -520,17 +526,18 @@ class SpareRoom:
     """
 
     def __init__(self, simulation: Any) -> None:
-        self._outputs, checkpoint = simulation.outputs, simulation.chk
+        self._outputs = simulation.outputs
+        checkpoint = simulation.chk
         self._lengths: dict[str, int] = {}
-        store_stock = checkpoint.store
+        original_store = checkpoint.store
 
         def store() -> None:
             if not softexit.triggered:  # first, because `tell` flushes the file, which may fail
                 self._lengths = {stream.name: stream.tell() for stream in self._streams()}
-            store_stock()
+            original_store()
 
         checkpoint.store = store
-        store_stock()
+        original_store()
         # space for two files: the old RESTART stays until the new one is complete
         size = 2 * len(checkpoint.status.write(name="simulation")) + 65536
         file = Path(".RESTART.room")

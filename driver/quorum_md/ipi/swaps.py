@@ -61,7 +61,7 @@ _CHEAPER = threading.Lock()  # systems in threads share the cheaper model
 
 
 def change_of(swap: Swap, numbers: np.ndarray) -> Change:
-    """Change of the elements of the sites by a swap; empty for isotopes of one element."""
+    """Return the (site, new atomic number) pairs of a swap; none for isotopes of one element."""
     x, y = int(numbers[swap.i]), int(numbers[swap.j])
     return () if x == y else tuple(sorted([(swap.i, y), (swap.j, x)]))
 
@@ -78,6 +78,7 @@ class FullLogRatio:
         self._estimating: list[Weighted] = []
 
     def begin(self) -> None:
+        """Start a block of trials from i-PI's current configuration."""
         motion = self.motion
         self._before = motion.ensemble.econs
         self._current()
@@ -94,7 +95,7 @@ class FullLogRatio:
             self._estimating.append((_CHEAPER, 1 / HARTREE_EV, energies))
 
     def _estimate(self, swap: Swap) -> float | None:
-        """Estimated cost of a swap in kT; None if it is not known yet."""
+        """Return the estimated cost of a swap in kT, or None if it is not evaluated yet."""
         total = 0.0
         for _, factor, energies in self._estimating:
             estimate_eV = energies.estimate_eV(change_of(swap, energies.numbers))
@@ -104,7 +105,7 @@ class FullLogRatio:
         return total / self._kT
 
     def estimate(self, swap: Swap, coming: Iterable[Coming]) -> float:
-        """Estimated cost of a swap in kT; 0 without a potential for estimates."""
+        """Estimate the cost of a swap in kT, or 0; *coming* swaps may join the evaluation."""
         s = self._estimate(swap)
         if s is None:
             swaps = [swap, *(later for later, _ in islice(coming, 4 * self._ahead.size))]
@@ -117,6 +118,7 @@ class FullLogRatio:
         return s
 
     def _current(self) -> None:
+        """Store i-PI's configuration and forces as the current state of the chain."""
         motion = self.motion
         self._log_p = motion.ensemble.lpens
         self._positions = dstrip(motion.beads.q).copy()
@@ -124,6 +126,7 @@ class FullLogRatio:
         self._is_current = True  # whether i-PI has the state of the chain
 
     def trial(self, swap: Swap, coming: Iterable[Coming]) -> float:
+        """Return ln(p(swapped)/p(current)) from a full evaluation; *coming* is not used."""
         return self._try_positions(swapped(self._positions, swap))
 
     def _try_positions(self, positions: np.ndarray) -> float:
@@ -132,10 +135,11 @@ class FullLogRatio:
         return float(self.motion.ensemble.lpens - self._log_p)
 
     def _count_work(self, swap: Swap | None = None) -> float:
-        """Work of a trial in energies of atoms; forces cost twice as much."""
+        """Return the cost of a trial, in atomic energies evaluated; forces cost twice as much."""
         return float(self.motion.beads.nbeads * 2 * (CALL_WORK + self.motion.beads.natoms))
 
     def accept(self, swap: Swap) -> None:
+        """Make the swap of the last `trial` the current state of the chain."""
         self._apply(swap, self._estimating)
         self._current()
 
@@ -154,7 +158,7 @@ class FullLogRatio:
 
 
 def swapped(positions: np.ndarray, swap: Swap) -> np.ndarray:
-    """Exchange the *positions* (beads, 3N) of two atoms in every bead."""
+    """Return a copy of *positions* (beads, 3N) with two atoms exchanged in every bead."""
     result = positions.reshape(len(positions), -1, 3).copy()
     result[:, [swap.a, swap.b]] = result[:, [swap.b, swap.a]]
     return result.reshape(positions.shape)
@@ -177,7 +181,7 @@ class LocalLogRatio(FullLogRatio):
         self.is_dear = not (energies.local or energies.frozen.one_hop)  # a trial takes all atoms
 
     def _freeze(self) -> None:
-        """Local energies at i-PI's current positions."""
+        """Set up the local energies at i-PI's current positions."""
         motion = self.motion
         self._energies: list[Weighted] = []  # for each component and bead
         for component, model in zip(motion.forces.mforces, self.models, strict=True):
@@ -209,6 +213,7 @@ class LocalLogRatio(FullLogRatio):
         return change_of(swap, self._energies[0][2].numbers)
 
     def trial(self, swap: Swap, coming: Iterable[Coming]) -> float:
+        """Return ln(p(swapped)/p(current)); likely *coming* swaps are evaluated with it."""
         change, self._potential = self._change(swap), 0.0
         if change:
             self._learn(change, coming)
@@ -257,11 +262,14 @@ class LocalLogRatio(FullLogRatio):
         self._rings[[swap.a, swap.b]] = self._rings[[swap.b, swap.a]]
 
     def end(self) -> float:
+        """End the block as the base class does; clear `trusted` if i-PI's energy disagrees."""
         if self._accepted:
             self.motion.beads.q[:] = self._positions
             self._is_current = True
-            bead_eV, expected = HARTREE_EV / self._n_beads, self.motion.forces.pot - self._start_pot
-            error_eV, size_eV = bead_eV * abs(self._sum - expected), bead_eV * abs(self._start_pot)
+            bead_eV = HARTREE_EV / self._n_beads
+            expected = self.motion.forces.pot - self._start_pot
+            error_eV = bead_eV * abs(self._sum - expected)
+            size_eV = bead_eV * abs(self._start_pot)
             single = any(getattr(m.potential, "dtype", "") == "float32" for m in self.models)
             if error_eV > (1e-3 + 1e-5 * size_eV if single else 1e-6 + 1e-11 * size_eV):
                 self.trusted = False
@@ -334,10 +342,10 @@ class SwapChain:
             )
         expect(0 <= nxc < math.inf, "nxc", float(nxc), "a number of trials per step, 0 or more")
         for other in patches.motions(system.motion):
-            held = np.intersect1d(patches.fixed_atoms(other), np.flatnonzero(self.kinds))
-            if held.size:
+            fixed = np.intersect1d(patches.fixed_atoms(other), np.flatnonzero(self.kinds))
+            if fixed.size:
                 text = "which is held; repeat that <fixatoms> here"
-                raise QuorumError(f"would move atom {held[0]}, {text}")
+                raise QuorumError(f"would move atom {fixed[0]}, {text}")
         self.place(system)
 
     def step(self, step: int | None = None) -> None:
@@ -393,14 +401,14 @@ class SwapChain:
         return work, self._atom_at
 
     def _coming(self, drawn: Iterable[Sequence[float]]) -> Iterator[Coming]:
-        """Swaps that come next if no trial is accepted."""
+        """Yield the swaps that the random numbers *drawn* propose if no trial is accepted."""
         for u in drawn:
             trial = self._move.propose(u)
             if trial.change:
                 yield self._swap(trial), u[3]
 
     def place(self, system: Any) -> None:
-        """Set the sites to the places of the atoms; `QuorumError` if no two are neighbours."""
+        """Set the sites to the atoms' centroids; raises `QuorumError` if no pair can swap."""
         centroids = dstrip(system.beads.q).mean(axis=0).reshape(-1, 3)
         cell = dstrip(system.cell.h).T
         atoms = self._placed = Atoms(self.kinds, centroids * BOHR_A, cell=cell * BOHR_A, pbc=True)
@@ -478,6 +486,7 @@ class SwapOutput:
     _reads_extras = True
 
     def active(self) -> bool:
+        """Return whether a row is due at this step."""
         return (self._system.simul.step + 1) % self.stride == 0
 
     def write(self) -> None:
@@ -558,7 +567,7 @@ class SwapRun:
         return bool(motions)
 
     def take_over(self, path: str, simulation: Any, models: Models, seed: int, stored: Any) -> bool:
-        """Take over the swaps before i-PI binds its objects; False if there are none."""
+        """Take over any swaps, and return whether there are any; see `ExchangeRun.take_over`."""
         self._models = models
         self._chains = [
             SwapChain(system, motion, (seed, index, number), self.neighbors_A, self._cheaper)
@@ -610,7 +619,7 @@ class SwapRun:
         )
 
     def _plan_learning(self, chain: SwapChain, n_steps_left: int) -> int:
-        """Return the steps in which a new chain learns without being asked to, or 0."""
+        """Return for how many steps a new chain learns its moves by default; 0 if it does not."""
         is_free = self.learn is None and self.energies == "auto" and self.neighbors_A == math.inf
         if not (self._is_new and is_free) or (chain.local and not chain.local.is_dear):
             return 0
@@ -630,6 +639,7 @@ class SwapRun:
         return chain.local.how
 
     def state(self) -> list[dict[str, Any]]:
+        """Return the counters and learned moves of each chain, for a checkpoint."""
         return [
             {"system": chain.key[1], "number": chain.key[2]}
             | {name: copy(getattr(chain, name)) for name in COUNTED}
