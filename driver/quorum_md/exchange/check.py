@@ -1,4 +1,4 @@
-"""``quorum remd --check``: the rehearsal of a run that has not begun, without any output."""
+"""``quorum remd --check``: a dry run of the scripts of a new run, without any output."""
 
 from __future__ import annotations
 
@@ -43,6 +43,7 @@ def try_states(file: RemdFile) -> str:
 
 
 def _rehearse_some(file: RemdFile) -> Judgement | QuorumError:
+    """Try the scripts in states 0, 1 and the last; return the judgement or LAMMPS's error."""
     from mpi4py import MPI
 
     lammps = replace(file.settings.lammps, ranks_per_replica=1)

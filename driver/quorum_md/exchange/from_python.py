@@ -124,7 +124,7 @@ def replica_exchange(
 
 
 def _format_data(atoms: Atoms, elements: list[str]) -> bytes:
-    """Return a box as a data file of LAMMPS, whose types are these elements."""
+    """Format a structure as a LAMMPS data file, with atom types in the order of *elements*."""
     text = io.StringIO()
     box = Atoms(
         atoms.numbers, atoms.positions, cell=atoms.cell, masses=atoms.get_masses(), pbc=True
@@ -142,10 +142,10 @@ def _write_dynamics(
     timestep_ps = 1e-3 * (timestep_fs or round(usual_fs, 1))
     move = "nve"
     if pressure_GPa is not None:
-        freedom = "aniso" if np.allclose(atoms.cell.angles(), 90) else "tri"
-        freedom = "iso" if is_made_of_cubes(atoms.cell.array) else freedom
+        cell_coupling = "aniso" if np.allclose(atoms.cell.angles(), 90) else "tri"
+        cell_coupling = "iso" if is_made_of_cubes(atoms.cell.array) else cell_coupling
         barostat = f"${{pressure}} ${{pressure}} {500 * timestep_ps:g}"
-        move = f"nph {freedom} {barostat} ptemp ${{temperature}}"
+        move = f"nph {cell_coupling} {barostat} ptemp ${{temperature}}"
     lines = [
         f"timestep {timestep_ps:g}",
         f"fix move all {move}",

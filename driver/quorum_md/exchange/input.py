@@ -78,7 +78,8 @@ class States:
             ends_K = self.lowest_K, self.highest_K
             ladder = geometric(min(ends_K), max(ends_K), self.n)
             object.__setattr__(self, "temperatures_K", tuple(ladder.tolist()))
-        kelvins, n = self.temperatures_K, len(self.temperatures_K)
+        kelvins = self.temperatures_K
+        n = len(self.temperatures_K)
         positive = all(0 < kelvin < math.inf for kelvin in kelvins)
         expect(positive, "temperatures_K", kelvins, "temperatures above 0 K")
         for name, values in {"pressure_GPa": self.pressures_GPa, **self.variables}.items():
@@ -90,6 +91,7 @@ class States:
 
     @property
     def pressures_GPa(self) -> tuple[float | None, ...]:
+        """The pressure of each state; None at constant volume."""
         if isinstance(self.pressure_GPa, tuple):
             return self.pressure_GPa
         return (self.pressure_GPa,) * len(self.temperatures_K)
@@ -260,7 +262,7 @@ _POTENTIAL = re.compile(r"(pair|bond|angle|dihedral|improper|kspace)_(style|coef
 
 
 def check_scripts(file: RemdFile) -> RemdFile:
-    """Check both scripts of a run.toml.
+    """Check both LAMMPS scripts of a run.toml for commands that would spoil the exchange.
 
     Returns:
         The settings, with the states in the order in which neighbours exchange. If the script gives
@@ -270,7 +272,8 @@ def check_scripts(file: RemdFile) -> RemdFile:
     Raises:
         QuorumError: commands that would silently go wrong.
     """
-    states, script = file.settings.states, StateScript(file)
+    states = file.settings.states
+    script = StateScript(file)
     scripts.check_folder(file)
     structure = script_lines(file, "structure")
     for key, lines in (("structure", structure), ("script", script.lines)):
@@ -291,10 +294,10 @@ def check_scripts(file: RemdFile) -> RemdFile:
             raise file.error("states", f"variables: the script does not use ${{{name}}}; add it")
     if file.settings.states.variables:
         return file
-    return replace(file, settings=replace(file.settings, states=_rising(file)))
+    return replace(file, settings=replace(file.settings, states=_sort_states(file)))
 
 
-def _rising(file: RemdFile) -> States:
+def _sort_states(file: RemdFile) -> States:
     """Sort the states by temperature, or by pressure if only that differs: neighbours exchange.
 
     The order of the file is kept if temperatures and pressures both differ, if states start from
@@ -306,7 +309,8 @@ def _rising(file: RemdFile) -> States:
         if pairs.count((kelvin, pressure)) > 1:
             at = "" if pressure is None else f" and {pressure:g} GPa"
             raise file.error("states", f"temperatures_K: got {kelvin:g} K{at} twice; drop one")
-    one_ladder = 1 in map(len, map(set, zip(*pairs, strict=True)))
+    # all temperatures are equal, or all pressures
+    one_ladder = any(len(set(values)) == 1 for values in zip(*pairs, strict=True))
     own_files = any("replica" in line.text for line in script_lines(file, "structure"))
     journal = file.folder / "journal.json"
     begun = journal.is_file() and read_json(journal, "start anew in another folder").get(
@@ -321,9 +325,12 @@ def _rising(file: RemdFile) -> States:
 
 
 def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
-    """Commands of a script of [lammps], including those of files that it includes.
+    """Read the commands of a script of [lammps], including those of files that it includes.
 
     Those of [potential] come before the commands of `script`.
+
+    Args:
+        key: "script" or "structure", the key of [lammps] that names the file.
     """
     name = getattr(file.settings.lammps, key)
     lines = scripts.read_script(file.place, name, f"{file.path}: [lammps]: {key}")
@@ -338,7 +345,10 @@ def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
 
 
 def potential_of(file: RemdFile) -> ForceField | None:
-    """The potential of [potential], if that table has one; raises `QuorumError`."""
+    """Read the potential of the table [potential]; None if that table gives none.
+
+    Raises `QuorumError` if the potential does not fit the scripts or the elements of [lammps].
+    """
     own, elements = file.settings.potential, file.settings.lammps.elements
     if not own.is_given:
         return None
@@ -365,7 +375,7 @@ def potential_of(file: RemdFile) -> ForceField | None:
 
 
 def list_before_box(file: RemdFile) -> list[str]:
-    """Return the commands that a restart file does not keep, and that must come before it."""
+    """List the commands that a restart file does not keep, and that must precede reading it."""
     if potential := potential_of(file):
         return potential.early
     lines = script_lines(file, "structure")
@@ -373,13 +383,13 @@ def list_before_box(file: RemdFile) -> list[str]:
 
 
 def script_identity(file: RemdFile) -> dict[str, str]:
-    """SHA-256 of everything that determines what the states sample, by the names of the files.
+    """Compute the SHA-256 of everything that determines what the states sample, by file name.
 
-    These are the commands and variables of the script, and the files that it names. They must not
-    change when a run is continued.
+    The digests cover the commands and variables of the script, and the input files that it names.
+    They must not change when a run is continued.
     """
     script = StateScript(file)
-    law = f"{scripts.law_of(script.lines)}\n{sorted(file.settings.lammps.variables.items())}"
+    definition = f"{scripts.law_of(script.lines)}\n{sorted(file.settings.lammps.variables.items())}"
     commands = [
         replace(line, text=text)
         for line in script.lines
@@ -393,18 +403,19 @@ def script_identity(file: RemdFile) -> dict[str, str]:
         for name in script.bias_inputs(line):
             files.pop(name, None)
             files |= PlumedVariable(str(file.place(name)), "").digests()
-    own = hashlib.sha256(law.encode()).hexdigest()
-    return files | {file.settings.lammps.script: own}
+    script_digest = hashlib.sha256(definition.encode()).hexdigest()
+    return files | {file.settings.lammps.script: script_digest}
 
 
 def biases_of(file: RemdFile) -> str:
-    """Fixes that add to the potential energy, as text for the records."""
-    fixes = [w for line in script_lines(file) if (w := line.words)[0] == "fix" and len(w) > 3]
+    """List the fixes that add to the potential energy, as text: "fix ID (style), …"."""
+    commands = (line.words for line in script_lines(file))
+    fixes = [words for words in commands if words[0] == "fix" and len(words) > 3]
     return ", ".join(f"fix {w[1]} ({w[3]})" for w in fixes if w[3] in _SPRINGS | _BIASES)
 
 
 def files_of(file: RemdFile) -> dict[str, str]:
-    """SHA-256 of run.toml, of the script `structure`, and of the files that this script names."""
+    """Compute the SHA-256 of run.toml, the `structure` script and its files, by file name."""
     own = (Path(file.path).name, file.settings.lammps.structure)
     named = scripts.named_files(file.place, script_lines(file, "structure"))
     return named | {name: sha256_of(file.place(name)) for name in own}
@@ -414,6 +425,10 @@ def members_of(members: str, lines: list[list[str]]) -> str:
     """Replace the results of a fix ave/time in `members` by the quantities that it averages.
 
     The fix may give values of earlier steps.
+
+    Args:
+        members: energies of the members as in thermo_style, such as "f_ID".
+        lines: the words of each command of the script.
     """
     for words in lines:
         if words[:1] == ["fix"] and words[3:4] == ["ave/time"] and members == f"f_{words[1]}":
@@ -423,7 +438,7 @@ def members_of(members: str, lines: list[list[str]]) -> str:
 
 
 def _written(line: scripts.Line) -> Iterator[tuple[str, str]]:
-    """Names of the files that a command writes, each with the word before it."""
+    """Yield the name of each file that a command writes, with the word before the name."""
     words = line.words
     kind = f"fix {words[3]}" if words[0] == "fix" and len(words) > 3 else words[0]
     place = _WRITTEN.get("fix ave" if kind.startswith("fix ave/") else kind, ())
@@ -446,7 +461,8 @@ class StateScript:
 
     def __init__(self, file: RemdFile) -> None:
         lammps, states = file.settings.lammps, file.settings.states
-        self.file, self.lines = file, script_lines(file)
+        self.file = file
+        self.lines = script_lines(file)
         potential = potential_of(file)
         self._of_potential = potential.lines if potential else ()
         self.values: list[dict[str, str]] = []  # variables of each state
@@ -464,11 +480,11 @@ class StateScript:
             self.values.append(values)
 
     def in_states(self, text: str) -> list[str]:
-        """A text with the variables filled in, once for each state."""
+        """Fill the LAMMPS variables into a text, and return the result for each state."""
         return [_fill(text, values) for values in self.values]
 
     def settings(self, state: int) -> Settings:
-        """Settings of LAMMPS after the script has run in a state."""
+        """Return the settings that LAMMPS has after the script has run in a state."""
         settings = Settings()
         for line in self.lines:
             if words := replace(line, text=_fill(line.text, self.values[state])).words:
@@ -476,7 +492,10 @@ class StateScript:
         return settings
 
     def problems(self, line: scripts.Line) -> Iterator[str]:
-        """Problems of a command at checkpoints or exchanges, as sentences; some are empty."""
+        """Yield sentences on how a command would spoil checkpoints or exchanges.
+
+        Some of the strings are empty, and mean no problem.
+        """
         words = line.words
         if words[0] in RUNS:  # a rehearsal would wait for all its steps
             yield f"`{words[0]}` would be done again after every checkpoint; move it to `structure`"
@@ -492,7 +511,11 @@ class StateScript:
             if words[0] == "fix" and before == "file":
                 yield "the file would begin anew after every checkpoint; write `append` for `file`"
         appends = rf"append\s+{_YES}"
-        if words[0] == "dump" and words[1:] and not self._modified(words, "dump_modify", appends):
+        if (
+            words[0] == "dump"
+            and words[1:]
+            and not self._has_modifier(words, "dump_modify", appends)
+        ):
             yield (
                 "the file would begin anew after every checkpoint; add `dump_modify "
                 f"{words[1]} append yes`, or use trajectory in [output] of run.toml"
@@ -500,7 +523,8 @@ class StateScript:
         yield from self._bias_problems(line)
 
     def _fix_problems(self, words: list[str]) -> Iterator[str]:
-        kind, text = words[3], " ".join(words[4:])
+        kind = words[3]
+        text = " ".join(words[4:])
         if kind == "plumed" and self._applies_bias(words):
             yield (
                 "fix plumed reports the energy of the step before, by which states cannot "
@@ -511,26 +535,35 @@ class StateScript:
         # the energy that decides about exchanges must include all that acts on the atoms
         if kind in ("drag", "smd", "spring/rg"):
             yield f"fix {kind} has no energy, which decisions need; take another, as fix spring"
-        silent = kind in _SPRINGS and not self._modified(words, "fix_modify", rf"energy\s+{_YES}")
-        if silent or (kind in _BIASES and self._modified(words, "fix_modify", rf"energy\s+{_NO}")):
+        lacks_energy = kind in _SPRINGS and not self._has_modifier(
+            words, "fix_modify", rf"energy\s+{_YES}"
+        )
+        if lacks_energy or (
+            kind in _BIASES and self._has_modifier(words, "fix_modify", rf"energy\s+{_NO}")
+        ):
             yield (
                 f"fix {kind} acts on the atoms but is not in the energy, by which states exchange; "
                 f"write `fix_modify {words[1]} energy yes`"
             )
 
     def _applies_bias(self, words: list[str]) -> bool:
-        """True if the input of a `fix plumed` has a bias in some state, and not only prints."""
+        """Return whether the input of a `fix plumed` has a bias in some state."""
         named = [name for key, name in pairwise(words) if key == "plumedfile"]
         names = (x for name in named for x in self.in_states(name))
         return any(read_facts(name, self.file.place("")).biases for name in names)
 
-    def _modified(self, words: list[str], command: str, option: str) -> bool:
-        """True if a fix_modify or dump_modify sets an option of a fix or dump."""
+    def _has_modifier(self, words: list[str], command: str, option: str) -> bool:
+        """Return whether *command* (fix_modify or dump_modify) sets an option of a fix or dump.
+
+        Args:
+            words: the command that defines the fix or dump.
+            option: regular expression for the option and its value.
+        """
         pattern = rf"\s*{command}\s+{re.escape(words[1])}\s.*\b{option}"
         return any(re.match(pattern, line.text) for line in self.lines)
 
     def bias_inputs(self, line: scripts.Line) -> list[str]:
-        """PLUMED inputs of a `fix quorum/bias`, one for every state.
+        """List the PLUMED input of a `fix quorum/bias` for every state.
 
         The list is empty for other commands, and if a file is missing, which LAMMPS reports.
         """
@@ -541,8 +574,9 @@ class StateScript:
         return names if all(self.file.place(name).is_file() for name in names) else []
 
     def _bias_problems(self, line: scripts.Line) -> Iterator[str]:
-        """Problems of PLUMED inputs: output that states share, actions that count trials."""
-        printed, anew = dict[str, int](), ["RESTART", "NO"]
+        """Yield problems of PLUMED inputs: output that states share, actions that count trials."""
+        printed = dict[str, int]()  # the first state that prints to each file
+        anew = ["RESTART", "NO"]
         for s, name in enumerate(self.bias_inputs(line)):
             given = PlumedInput(self.file.place(name))
             why = given.needs_kernel
@@ -553,7 +587,11 @@ class StateScript:
             for statement in given.statements:
                 words = [word.upper() for word in statement.words]
                 prints = statement.action == "PRINT"
-                if "RESTART=NO" in words if prints else [statement.action, *words] == anew:
+                if prints:
+                    overwrites = "RESTART=NO" in words
+                else:
+                    overwrites = [statement.action, *words] == anew
+                if overwrites:
                     yield f"{name}: RESTART NO: rows would be lost at checkpoints; leave it out"
                 for word in statement.words if prints else ():
                     key, _, written = word.partition("=")
@@ -564,12 +602,12 @@ class StateScript:
                         )
 
     def differs(self, line: scripts.Line) -> bool:
-        """True if a command gives the states different potentials or biases."""
+        """Return whether a command gives the states different potentials or biases."""
         if names := self.bias_inputs(line):
-            laws = [
+            digests = [
                 list(PlumedVariable(str(self.file.place(x)), "").digests().values()) for x in names
             ]
-            return any(law != laws[0] for law in laws)
+            return any(of_state != digests[0] for of_state in digests)
         spring = line.words[0] == "fix" and _SPRINGS & set(line.words[3:4])
         if spring or _POTENTIAL.match(line.words[0]):
             return len(set(self.in_states(line.text))) > 1

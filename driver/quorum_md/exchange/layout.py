@@ -106,7 +106,7 @@ _OFF_FACES = 1e-8  # of each cell vector; far more than a barostat adds up by ro
 
 
 def describe_crash(job: str) -> QuorumError:
-    """Return the error for a crash of LAMMPS in a state, or in the work between two attempts."""
+    """Return the error for a crash of LAMMPS; *job* names the state or the task that crashed."""
     return QuorumError(
         f"{job}: LAMMPS has crashed, as when an atom flies off; the last checkpoint is kept, so "
         "continue with --resume, and if it crashes again, start anew with a shorter timestep, "
@@ -115,7 +115,7 @@ def describe_crash(job: str) -> QuorumError:
 
 
 def seed_of(seed: int, state: int, attempt: int) -> int:
-    """LAMMPS variable ${seed} of a state, which changes with the attempt of a checkpoint."""
+    """Derive LAMMPS's ${seed} from the run's *seed*, for a state and a checkpoint's attempt."""
     # these counters are beyond those of the exchanges, which use 2⁴⁰ for each attempt
     counter = (1 << 120) + (state << 60) + attempt
     drawn = np.random.Philox(key=seed, counter=counter).random_raw()
@@ -123,7 +123,7 @@ def seed_of(seed: int, state: int, attempt: int) -> int:
 
 
 def _find_swap_pairs(commands: list[list[str]]) -> dict[str, tuple[int, ...]]:
-    """The two types of each `fix atom/swap` by its ID; empty unless all are written as numbers."""
+    """Map the ID of each `fix atom/swap` to its two types; empty unless all are numbers."""
     fixes = (words for words in commands if words[3:4] == ["atom/swap"] and "types" in words)
     pairs = {words[1]: words[words.index("types") + 1 :][:2] for words in fixes}
     if not all(word.isdecimal() for pair in pairs.values() for word in pair):
@@ -158,13 +158,15 @@ class LammpsStates:
     Every method must be called on all ranks of the job.
     """
 
-    OWN_COLUMNS: tuple[str, ...] = ()  # that samples have after those of [output]
-    N_FILES = 2  # that `save` writes for each state
+    OWN_COLUMNS: tuple[str, ...] = ()  # columns that samples have after those of [output]
+    N_FILES = 2  # number of files that `save` writes for each state
 
     def __init__(self, file: RemdFile, world: Any) -> None:
         self.file, self.world, self.settings = file, world, file.settings
-        self.states, lammps = file.settings.states, file.settings.lammps
-        seed, n = file.settings.exchange.seed, len(self.states.temperatures_K)
+        self.states = file.settings.states
+        lammps = file.settings.lammps
+        seed = file.settings.exchange.seed
+        n = len(self.states.temperatures_K)
         title, key = name_of(file.names, "lammps", "ranks_per_replica")
         self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: {title}", key=key)
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
@@ -220,14 +222,21 @@ class LammpsStates:
         return self.replicas[s].configuration()
 
     def begin(self, folder: Path) -> None:
-        """Run the script `structure` in all states, and write the first checkpoint."""
+        """Run the script `structure` in all states, and write their restart files to *folder*."""
         for s, replica in self.replicas.items():
-            if self.layout.is_root:  # that of a failed start would be read in place of the new one
+            if self.layout.is_root:  # the log of a failed start would be read as the new one
                 replica.log.unlink(missing_ok=True)
             replica.begin(self.settings.lammps.structure, folder / RESTART.format(s))
 
     def rehearse(self, checkpoint: Path, attempt: int) -> Judgement | QuorumError:
-        """Judge the states of a checkpoint in instances of their own, or return why that failed."""
+        """Try the script on copies of the states, and judge whether exchanges would be valid.
+
+        Args:
+            checkpoint: folder with the restart files that were written after *attempt*.
+
+        Returns:
+            The judgement, or the error with which a trial failed.
+        """
         last = len(self.states.temperatures_K) - 1
         own = {}
         for s, replica in self.replicas.items():
@@ -237,12 +246,13 @@ class LammpsStates:
         return self._judge(own, attempt)
 
     def judge_built(self, attempt: int) -> Judgement:
-        """Judge the instances of the run, whose script does not work without its output."""
+        """Judge the run's own instances after *attempt*, for scripts that fail `rehearse`."""
         judgement = self._judge({s: observe(x) for s, x in self.replicas.items()}, attempt)
         assert isinstance(judgement, Judgement)
         return judgement
 
     def _judge(self, own: Mapping[int, Any], attempt: int) -> Judgement | QuorumError:
+        """Gather the observations of all ranks, judge them on rank 0, and share the result."""
         parts = self.world.gather(own if self.layout.is_root else {})
         result = None
         if self.world.rank == 0:
@@ -295,7 +305,7 @@ class LammpsStates:
         if probes:
             probes.warn_of_failure()
             self.file_notes = probes.describe_files()
-        facts: list[SystemFacts] = self._everywhere(Replica.facts)
+        facts: list[SystemFacts] = self._ask_all_states(Replica.facts)
         for s, of_state in enumerate(facts):
             for key in ("atoms_of_type", "groups", "n_members", "timestep_fs"):
                 first, value = getattr(facts[0], key), getattr(of_state, key)
@@ -313,19 +323,21 @@ class LammpsStates:
     def save(self, folder: Path) -> None:
         """Write the files of a checkpoint. `build` must be called next."""
         for s, replica in self.replicas.items():
-            restart, forces = folder / RESTART.format(s), replica.configuration().rows[:, F]
+            restart = folder / RESTART.format(s)
+            forces = replica.configuration().rows[:, F]
             replica.save(restart)
             if self.layout.is_root:
                 write_forces(restart, forces)
 
     def close(self) -> None:
+        """Close the LAMMPS instances of this rank, and end their threads."""
         if self._pool:
             self._pool.shutdown()
         for replica in self.replicas.values():
             replica.close()
 
     def for_each(self, states: Iterable[int], work: Callable[[int], None]) -> None:
-        """Do work for states of this rank: side by side if they wait for a GPU, else in turn."""
+        """Call *work* for each of *states*: in threads if they wait for a GPU, else in turn."""
         if self._pool is None:
             for s in states:
                 with crash_as_error(describe_crash(self.replicas[s].label)):
@@ -340,12 +352,12 @@ class LammpsStates:
     def advance(self, steps: int) -> list[Sample]:
         """Run some steps of dynamics in all states, and return a sample of each."""
         self.for_each(self.replicas, lambda s: self.replicas[s].advance(steps))
-        return self._everywhere(Replica.sample)
+        return self._ask_all_states(Replica.sample)
 
     def cross_energies(
         self, samples: list[Sample], needed: npt.NDArray[np.bool_] | None
     ) -> tuple[Array, dict[int, Configuration]]:
-        """Energy of the configuration of each state in every state.
+        """Compute the energy of the configuration of each state in every state.
 
         Args:
             samples: the result of `advance`.
@@ -356,7 +368,8 @@ class LammpsStates:
             The energies (S, S) in eV, and the configurations of this rank's states if others took
             their places: `exchange` must be given these.
         """
-        n, own = len(samples), np.array([sample.energy_eV for sample in samples])
+        n = len(samples)
+        own = np.array([sample.energy_eV for sample in samples])
         if needed is None:
             return np.repeat(own[:, None], n, axis=1), {}
         energies = np.where(np.eye(n, dtype=bool), own, np.nan)
@@ -366,12 +379,12 @@ class LammpsStates:
             sources = (targets - shift) % n
             sources = np.where(needed[sources, targets], sources, targets)
             visitors = self.layout.move(sources, displaced)
-            self.for_each(visitors, partial(self._show_visitor, visitors))
+            self.for_each(visitors, partial(self._place_visitor, visitors))
             for s in visitors:
                 energies[sources[s], s] = self.replicas[s].energy_eV(forbidden=True)
         return np.fmax.reduce(self.world.allgather(energies)), displaced
 
-    def _show_visitor(self, visitors: Mapping[int, Configuration], s: int) -> None:
+    def _place_visitor(self, visitors: Mapping[int, Configuration], s: int) -> None:
         self.replicas[s].place(visitors[s], 1.0, forces=False)
 
     def exchange(
@@ -394,32 +407,38 @@ class LammpsStates:
         arrived = self.layout.move(sources, own)
 
         def take_over(s: int) -> None:
-            source, replica = int(sources[s]), self.replicas[s]
-            from_K, kelvin = (self.states.temperatures_K[k] for k in (source, s))
+            source = int(sources[s])
+            replica = self.replicas[s]
+            from_K, to_K = (self.states.temperatures_K[k] for k in (source, s))
             # the forces of a configuration stay valid if the states share one potential
             keeps_forces = source == s or not self.states.variables
-            replica.place(arrived.get(s, own[s]), math.sqrt(kelvin / from_K), keeps_forces)
+            replica.place(arrived.get(s, own[s]), math.sqrt(to_K / from_K), keeps_forces)
             if not keeps_forces:
                 replica.renew_noise()
-            before, now = energies_eV[source, s], replica.energy_eV()
-            allowed = _SAME_KT * thermal_energy_eV(kelvin) + _SAME_RELATIVE * abs(before)
-            if abs(now - before) > allowed:
+            expected_eV = energies_eV[source, s]
+            found_eV = replica.energy_eV()
+            tolerance_eV = _SAME_KT * thermal_energy_eV(to_K) + _SAME_RELATIVE * abs(expected_eV)
+            if abs(found_eV - expected_eV) > tolerance_eV:
                 raise self.file.error(
                     "lammps",
-                    f"script: a configuration has {before:.6f} eV in state {source}, but "
-                    f"{now:.6f} eV in state {s}; all states need one potential, and `fix_modify … "
-                    "energy yes` must add neither the work of a thermostat nor an energy that "
-                    "jumps when an atom is wrapped into the box",
+                    f"script: a configuration has {expected_eV:.6f} eV in state {source}, but "
+                    f"{found_eV:.6f} eV in state {s}; all states need one potential, and "
+                    "`fix_modify … energy yes` must add neither the work of a thermostat nor an "
+                    "energy that jumps when an atom is wrapped into the box",
                 )
 
         self.for_each(displaced or changed, take_over)
 
-    def _everywhere(self, ask: Callable[[Replica], Any]) -> list[Any]:
-        """Answers of the instances of all states, in the order of the states, on all ranks."""
+    def _ask_all_states(self, ask: Callable[[Replica], Any]) -> list[Any]:
+        """Apply *ask* to the instance of each state, and `gather` the results."""
         return self.gather({s: ask(replica) for s, replica in self.replicas.items()})
 
     def gather(self, own: Mapping[int, Any]) -> list[Any]:
-        """Return the values of all states in their order, from those of each rank by state."""
+        """Collect one value for each state on all ranks, in the order of the states.
+
+        Args:
+            own: the values of the states of this rank, by the number of the state.
+        """
         values = [own[s] for s in self.layout.own]
         parts = self.layout.roots.allgather(values) if self.layout.is_root else None
         return [answer for part in self.layout.group.bcast(parts) for answer in part]

@@ -1,4 +1,7 @@
-"""The probe of the potentials of a replica exchange, on the structure with which it began."""
+"""Probe the potentials of a replica exchange: evaluate them on the structure with which it began.
+
+A probe identifies the members of a committee, and shows if a continued run has another potential.
+"""
 
 from __future__ import annotations
 
@@ -39,11 +42,14 @@ class StateProbes:
         self._probes: list[Probe] = []
 
     def find_members(self, restart: Path, n_stored: int | None) -> Members:
-        """Probe the states; raises `QuorumError` if the run has begun with other potentials.
+        """Evaluate the potentials of the states on a test structure, and identify the members.
 
         Args:
-            restart: the structure, unless the folder has a probe.
-            n_stored: the number of members of a run that continues.
+            restart: restart file of the test structure. A continued run uses its stored one.
+            n_stored: the number of members if the run is being continued, or else None.
+
+        Raises:
+            QuorumError: the run has begun with other potentials.
         """
         is_root = self._world.rank == 0
         stored = self._world.bcast(self._read() if is_root and n_stored is not None else [])
@@ -56,7 +62,7 @@ class StateProbes:
         if self._failure and stored:
             raise self._file.error("lammps", f"script: {self._failure}")
         if self._failure:
-            if is_root:  # that of a start which has failed
+            if is_root:  # remove the probe of an earlier start that failed
                 (self._file.folder / FILE).unlink(missing_ok=True)
             return Members()
         for probe, former in zip(probes, stored, strict=False):
@@ -75,7 +81,7 @@ class StateProbes:
         return Members(*probes[0].members)
 
     def try_first_state(self, restart: Path) -> None:
-        """Give the warnings and refusals that a new run would give, and write nothing."""
+        """Probe state 0 on a *restart* file; warn or raise as a new run would, without output."""
         probe = self._probe(self.replicas[0], restart, None)
         if isinstance(probe, Probe):
             self._warn([replace(probe, committee_warning="")])  # that needs all states
@@ -141,6 +147,7 @@ class StateProbes:
 
 
 def is_on_all_ranks(error: QuorumError) -> bool:
+    """Return whether LAMMPS raised an error on all its ranks, so that MPI need not abort."""
     from lammps import MPIAbortException
 
     return not isinstance(error.__cause__, MPIAbortException)
@@ -162,7 +169,7 @@ def _remove_dynamics(replica: Replica) -> None:
 
 
 def _with_charge_warning(probe: Probe, replica: Replica) -> Probe:
-    """Return a probe that warns of a net charge. The user has built the box, and may mean it."""
+    """Add a warning of any net charge to a probe. It is no error, as the user may intend it."""
     if not probe.charges_e:
         return probe
     counts = Counter(f"type {x:g}" for x in replica.configuration().rows[:, TYPE])

@@ -1,9 +1,10 @@
 """States of a replica exchange in which a surrogate proposes, and the potential accepts.
 
-The surrogate makes a reversible stretch. With the gap G = U − U_surrogate, its end is accepted with
-the probability min(1, exp(−ΔG/kT)). The frames then have the ensemble of U, however wrong the
-surrogate is (Iftimie et al., doi:10.1063/1.1289534). The instance of a state makes no steps: it
-evaluates each proposal once.
+The surrogate, a cheap fit to the potential U, makes a reversible sequence of moves (a "stretch").
+With the gap G = U − U_surrogate, its last configuration is accepted with the probability
+min(1, exp(−ΔG/kT)). The frames then have the ensemble of U, however wrong the surrogate is
+(Iftimie et al., doi:10.1063/1.1289534). The LAMMPS instance with U makes no steps: it evaluates
+each proposal once.
 """
 
 from __future__ import annotations
@@ -68,9 +69,14 @@ class ProposingStates(LammpsStates):
 
     @property
     def n_steps(self) -> int:
+        """The steps between two attempts: those of run.toml, or else those of the `plan`."""
         return self.settings.exchange.steps or self.plan.n_cycles * CYCLE_STEPS
 
     def build(self, checkpoint: Path, attempt: int) -> SystemFacts:
+        """Start the potential's instances and, once `plan` is finished, those of the surrogate.
+
+        See `LammpsStates.build` for the arguments and the result.
+        """
         facts = super().build(checkpoint, attempt)
         for s in (s for s in self.replicas if s not in self.stretches):
             self.stretches[s] = self._make_stretches(s)
@@ -102,7 +108,10 @@ class ProposingStates(LammpsStates):
         return Stretches(replica, system, self.states.temperatures_K[s])
 
     def write_potential(self, s: int, model: Path) -> str:
-        """Return the commands of a surrogate, which knows only the elements that the box has."""
+        """Return the LAMMPS commands that make the file *model* the surrogate of state *s*.
+
+        The surrogate knows only the elements in the box, so absent types are mapped to one of them.
+        """
         elements = self.settings.lammps.elements
         present = self.stretches[s].system.species
         known = [x for k, x in enumerate(elements, 1) if f"type {k}" in present]
@@ -115,11 +124,18 @@ class ProposingStates(LammpsStates):
         return seed_of(self.settings.exchange.seed, s, (1 << 59) + self.plan.n_fitted)
 
     def make_rng(self, s: int, *numbers: int) -> Generator:
-        """Return the random numbers of a state for an attempt, or for a part of the learning."""
+        """Make the random generator of state *s* for one attempt or one stage of the training.
+
+        Args:
+            numbers: identify the attempt or the stage. Equal numbers give the same stream.
+        """
         return np.random.default_rng([self.settings.exchange.seed, s, len(numbers), *numbers])
 
     def complete(self, proposal: Configuration, former: Configuration) -> Configuration:
-        """Return a proposal with the further properties of atoms, which follow their types."""
+        """Return *proposal* with the further per-atom properties of the *former* configuration.
+
+        These properties, such as charges and masses, follow the atom types through any swaps.
+        """
         rows = former.rows.copy()
         rows[:, :MORE] = proposal.rows[:, :MORE]
         has_changed = rows[:, TYPE] != former.rows[:, TYPE]
@@ -131,14 +147,15 @@ class ProposingStates(LammpsStates):
         return Configuration(rows, proposal.box)
 
     def make_atoms(self, configuration: Configuration) -> Atoms:
-        """Return a configuration with its elements."""
+        """Convert a configuration of LAMMPS to a periodic `Atoms`."""
         symbols = [self.settings.lammps.elements[int(k) - 1] for k in configuration.rows[:, TYPE]]
         positions_A = configuration.rows[:, X] - configuration.box[:3]
         return Atoms(symbols, positions_A, cell=convert_box(configuration.box).T, pbc=True)
 
     def _evaluate(self, s: int, configuration: Configuration, rng: Generator) -> float:
         """Give new velocities to a configuration, and return its energy in eV by the potential."""
-        replica, rows = self.replicas[s], configuration.rows
+        replica = self.replicas[s]
+        rows = configuration.rows
         if type_masses := replica.read_masses_Da():
             masses = np.array(type_masses)[rows[:, TYPE].astype(int) - 1]
         else:
@@ -171,6 +188,11 @@ class ProposingStates(LammpsStates):
         return self.gather(own)
 
     def _decide(self, s: int, surrogate_gain_eV: float, rng: Generator) -> None:
+        """Accept or reject the proposal of state *s* by the Metropolis criterion.
+
+        Args:
+            surrogate_gain_eV: change of the surrogate's energy from the frame to the proposal.
+        """
         frame = self._frames[s]
         proposal = self.complete(self.stretches[s].configuration, frame.configuration)
         # a potential may fail where nuclei overlap, and no ensemble has such frames
@@ -194,6 +216,7 @@ class ProposingStates(LammpsStates):
         return replace(sample, step=step, swaps=swaps, columns=columns)
 
     def get_configuration(self, s: int) -> Configuration:
+        """Return the last accepted configuration of state *s*, which must be on this rank."""
         return self._frames[s].configuration
 
     def exchange(
@@ -202,7 +225,10 @@ class ProposingStates(LammpsStates):
         energies_eV: Array,
         displaced: Mapping[int, Configuration],
     ) -> None:
-        """Move frames with their samples, which takes no evaluation."""
+        """Give each state s the frame and sample of state `sources[s]`, with scaled velocities.
+
+        No energy is evaluated, and *energies_eV* and *displaced* are not used.
+        """
         kelvins = self.states.temperatures_K
         for s, frame in self.layout.move(sources, self._frames).items():
             ratio = kelvins[s] / kelvins[sources[s]]
@@ -211,12 +237,14 @@ class ProposingStates(LammpsStates):
             self._frames[s] = _Frame(frame.configuration, sample, is_foreign=True)
 
     def save(self, folder: Path) -> None:
+        """Write the accepted frames and the state of the surrogate's moves to a checkpoint."""
         for s, replica in self.replicas.items():
             replica.put(self._frames[s].configuration, 1.0)
             self.stretches[s].save(folder / STRETCHES.format(s))
         super().save(folder)
 
     def close(self) -> None:
+        """Close the LAMMPS instances of the potential and of the surrogate."""
         super().close()
         for stretches in self.stretches.values():
             stretches.replica.close()

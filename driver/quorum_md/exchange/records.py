@@ -80,7 +80,7 @@ class JournalHeader:
     files: dict[str, str] = field(default_factory=dict)
 
     def dtype(self) -> np.dtype[np.void]:
-        """Type of a row, without its checksum."""
+        """Return the numpy type of a row, without its checksum."""
         n = len(self.temperatures_K)
         return np.dtype(
             [
@@ -110,8 +110,11 @@ class Journal(GrowingFile):
     """
 
     def __init__(self, folder: Path, header: JournalHeader, n_rows: int = 0) -> None:
-        self.header, path = header, folder / "journal.bin"
-        self._sum, self._version, size = 0, VERSION, 0
+        self.header = header
+        path = folder / "journal.bin"
+        self._sum = 0  # CRC-32 of all rows so far
+        self._version = VERSION
+        size = 0
         if n_rows == 0:
             content = {"format": FORMAT, "version": VERSION, **asdict(header)}
             write_json(folder / "journal.json", content)
@@ -141,7 +144,7 @@ class Journal(GrowingFile):
 
 
 def name_biases(folder: Path, driven_by: str, add: bool, mean_drives: bool) -> None:
-    """Convert a journal of version 1, which does not name biases.
+    """Add the names of the biases to a journal of format version 1, which lacks them.
 
     A second call changes nothing, so that a crash between the two files does no harm.
 
@@ -169,9 +172,15 @@ def name_biases(folder: Path, driven_by: str, add: bool, mean_drives: bool) -> N
 
 
 def reduced_matrix(header: JournalHeader, row: JournalRows) -> npt.NDArray[np.float64]:
-    """(S, S) reduced energy u of the configuration of each state in every state.
+    """Compute the reduced energy (E + PV)/kT of each state's configuration in every state.
 
     Energies that were not computed are infinite.
+
+    Args:
+        row: one row of the journal.
+
+    Returns:
+        (S, S) matrix, indexed by the state that has the configuration and the target state.
     """
     energies = row["energy_eV"]
     if header.parameters:
@@ -180,7 +189,7 @@ def reduced_matrix(header: JournalHeader, row: JournalRows) -> npt.NDArray[np.fl
 
 
 def read_header(folder: str | os.PathLike[str]) -> tuple[JournalHeader, int]:
-    """Header and version of the journal in a folder; raises `QuorumError` if there is none."""
+    """Read the header and format version of a folder's journal, or raise `QuorumError`."""
     path = Path(folder) / "journal.json"
     content = read_json(path, "give the run.toml, or the folder, of a run of `quorum remd`")
     version = content.pop("version", None)
@@ -204,11 +213,12 @@ def header_of(where: str | os.PathLike[str], content: dict[str, Any]) -> Journal
 def read_rows(folder: str | os.PathLike[str]) -> tuple[JournalHeader, JournalRows]:
     """Read the header and all complete rows of a journal; raises `QuorumError` if it is damaged."""
     header, version = read_header(folder)
-    row, path = header.dtype(), Path(folder) / "journal.bin"
-    stored, whole, _ = _check(path, header, version)
-    if not whole:
+    row = header.dtype()
+    path = Path(folder) / "journal.bin"
+    stored, n_intact, _ = _check(path, header, version)
+    if not n_intact:
         return header, np.zeros(0, dtype=row)
-    rows: JournalRows = np.memmap(path, dtype=stored, mode="r", shape=(whole,))[
+    rows: JournalRows = np.memmap(path, dtype=stored, mode="r", shape=(n_intact,))[
         list(row.names or ())
     ]
     states = np.arange(len(header.temperatures_K))
@@ -232,25 +242,32 @@ def _check(
     stored = header.dtype()
     if version > 1:
         stored = np.dtype([*stored.descr, ("checksum", f"V{_CHECKSUM}")])
-    last, whole, size = 0, 0, stored.itemsize
+    checksum = 0
+    n_intact = 0
+    size = stored.itemsize
     available = path.stat().st_size // size if path.exists() else 0
-    least, available = (available - 1, available) if n is None else (n, min(n, available))
+    if n is None:
+        n_required = available - 1
+    else:
+        n_required = n
+        available = min(n, available)
     if version == 1:
-        whole = available
+        n_intact = available
     elif available:
         with open(path, "rb") as stream:
-            while whole < available:
+            while n_intact < available:
                 row = stream.read(size)
-                now = zlib.crc32(row[:-_CHECKSUM], last)
+                now = zlib.crc32(row[:-_CHECKSUM], checksum)
                 if row[-_CHECKSUM:] != now.to_bytes(_CHECKSUM, "little"):
                     break
-                last, whole = now, whole + 1
-    if whole < least:
+                checksum = now
+                n_intact += 1
+    if n_intact < n_required:
         raise QuorumError(
-            f"{path}: row {whole + 1} is damaged or missing; put the file back, or remove the "
-            f"checkpoints after attempt {whole} and continue from the one before"
+            f"{path}: row {n_intact + 1} is damaged or missing; put the file back, or remove the "
+            f"checkpoints after attempt {n_intact} and continue from the one before"
         )
-    return stored, whole, last
+    return stored, n_intact, checksum
 
 
 # --- Records in HDF5 ------------------------------------------------------------------------------
@@ -293,6 +310,11 @@ def write_exchange_records(
 
     The former file is replaced only when the new one is complete. A journal does not have the
     number of atoms: without *n_atoms*, that of the former file is kept.
+
+    Args:
+        biases: the biases of the states, which are stored with them.
+        doubts: reasons to distrust the run; they are stored with every state.
+        notes: further sentences that are stored with every state.
     """
     if n_atoms is None:
         with contextlib.suppress(QuorumError), open_record(path) as former:
@@ -320,19 +342,24 @@ def write_exchange_records(
 
 
 def add_window(run: Run, biases: StateBiases, rows: JournalRows, state: int) -> Run:
-    """Return a state with its own biases and, if it is a window, its energies in the others."""
+    """Return the *run* of a state with its biases and, for umbrella windows, cross energies.
+
+    The cross energies are the energies of each frame in every window minus that in its own, in eV.
+    """
     run = add_biases(run, biases.by_state[state])
     if not biases.are_windows:
         return run
     crossed_eV = np.array(rows["crossed_eV"])
-    gains_eV = crossed_eV[:, state] - crossed_eV[:, state, [state]]
-    gains_eV[np.isnan(crossed_eV).any(axis=(1, 2))] = np.nan  # all states keep the same attempts
-    columns = [*run.table.columns, Column(ENERGY_IN_WINDOWS, "", gains_eV)]
+    differences_eV = crossed_eV[:, state] - crossed_eV[:, state, [state]]
+    differences_eV[np.isnan(crossed_eV).any(axis=(1, 2))] = (
+        np.nan
+    )  # all states keep the same attempts
+    columns = [*run.table.columns, Column(ENERGY_IN_WINDOWS, "", differences_eV)]
     return replace(run, table=replace(run.table, columns=columns), window=state)
 
 
 def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
-    """Stretches in which a state was outside the data of its model, by the log of its LAMMPS."""
+    """Read from its LAMMPS log the intervals in which a state's model was extrapolating."""
     try:
         with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
             return of_looks(lines, header.steps)
@@ -341,7 +368,7 @@ def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Dep
 
 
 def list_first_departure(folder: Path, header: JournalHeader) -> list[str]:
-    """Return a warning on the first state that has left the data of its model, if any has."""
+    """Return a warning on the first state in which the model extrapolated, or an empty list."""
     for state, kelvin in enumerate(header.temperatures_K):
         if departures := _departures_of(folder, header, state):
             return [f"warning: state {state} ({kelvin:g} K): {departures[0].sentence}"]
@@ -349,7 +376,13 @@ def list_first_departure(folder: Path, header: JournalHeader) -> list[str]:
 
 
 def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: int) -> Run:
-    """Samples of one state as a `Run`. Without a committee, the potential is its only member."""
+    """Convert the samples of one state to a `Run`.
+
+    Without a committee, the potential is the only member.
+
+    Args:
+        path: the HDF5 record, which need not exist. It names the run and locates its trajectory.
+    """
     driving = np.array(rows["energy_eV"][:, state])
     members = np.array(rows["members_eV"][:, state]) if header.n_members else driving[:, None]
     columns = [
@@ -358,17 +391,17 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
         *(Column(x, "", rows["columns"][:, state, k]) for k, x in enumerate(header.columns)),
     ]
     pressure = header.pressures_GPa[state]
-    positions = Path(path).parent / TRAJECTORY.format(state)
+    trajectory = Path(path).parent / TRAJECTORY.format(state)
     name = "potential"
     if header.parameters:  # a name of its own, so that it is not pooled with other potentials
         words = [f"{key} = {values[state]:g}" for key, values in header.parameters.items()]
         name = f"potential with {', '.join(words)}"
     # the mean of the members drives the run, unless the script adds a potential or a bias
     difference = members.mean(axis=1) - driving
-    kT = thermal_energy_eV(header.temperatures_K[state])
-    rounded = np.ptp(difference) <= 0.01 * kT + 1e-9 * np.abs(driving).max()
-    rounded &= np.abs(difference).max() <= 1e-6 * np.abs(driving).max()
-    mean = header.n_members and not header.parameters and rounded
+    kT_eV = thermal_energy_eV(header.temperatures_K[state])
+    is_rounding_only = np.ptp(difference) <= 0.01 * kT_eV + 1e-9 * np.abs(driving).max()
+    is_rounding_only &= np.abs(difference).max() <= 1e-6 * np.abs(driving).max()
+    mean_drives = header.n_members and not header.parameters and is_rounding_only
     biases = filter(None, header.driven_by.partition(" ")[2].split(", "))
     counters = tuple(name for name in header.columns if name.startswith((SWAPS_PER_ATOM, ACCEPTED)))
     return Run(
@@ -381,20 +414,20 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
         members,
         header.temperatures_K[state],
         replace(_ROLES, no_observable=_ROLES.no_observable + counters),
-        reference="mean" if mean else driving,
-        reference_name="mean" if mean else name,
+        reference="mean" if mean_drives else driving,
+        reference_name="mean" if mean_drives else name,
         checked=True,
         pressure_bar=None if pressure is None else pressure * EV_A3_BAR / EV_A3_GPA,
         constant_volume=pressure is None,
         timestep_fs=header.timestep_fs,
         exchange=str(path),
         biases=tuple(Bias(name, f"f_{name.split()[1]}", True) for name in biases),
-        trajectories=(str(positions),) if positions.is_file() else (),
+        trajectories=(str(trajectory),) if trajectory.is_file() else (),
     )
 
 
 def read_exchange(path: PathLike) -> tuple[JournalHeader, JournalRows]:
-    """Header and rows of a replica exchange, from its record or from the folder of the run.
+    """Read the header and rows of a replica exchange from its record or from its folder.
 
     Records without a replica exchange raise `QuorumError`.
     """
@@ -454,7 +487,7 @@ def by_replica(folder: str | os.PathLike[str]) -> list[Path]:
 
 
 def _frames(stream: TextIO) -> Iterator[str]:
-    """Texts of the complete frames in a file."""
+    """Yield the text of each complete frame of an extended XYZ file."""
     while first := stream.readline():
         lines = [first, *(stream.readline() for _ in range(int(first) + 1))]
         if not lines[-1].endswith("\n"):

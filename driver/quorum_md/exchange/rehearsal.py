@@ -1,4 +1,4 @@
-"""Judge the scripts of a replica exchange by what they do, before its first step.
+"""Check the scripts of a replica exchange in a dry run (a rehearsal), before its first step.
 
 Each state is loaded in an instance of its own, which makes no step and writes no output. The first
 and the last state also pass through a checkpoint, after their atoms were moved as a run moves them.
@@ -51,7 +51,7 @@ def _refuse(fact: str, advice: str, level: str = "invalid") -> Reason:
 def judge_ensemble(
     script: Script, label: str, temperature_K: float, pressure_GPa: float | None, unit_GPa: float
 ) -> Iterator[Reason]:
-    """Yield the ways in which the fixes of a state miss the ensemble that exchanges assume.
+    """Yield a reason for each way in which a state's fixes miss the ensemble of the exchanges.
 
     `unit_GPa` is the unit of pressure of the script.
     """
@@ -107,7 +107,7 @@ def _judge_barostats(
 
 
 def judge_seeds(scripts: Sequence[Script]) -> Iterator[Reason]:
-    """Yield the fixes with the same random numbers in two states, which must be independent."""
+    """Yield a reason for each fix that has the same random numbers in two states."""
     seen: set[tuple[str, str]] = set()
     for fix in (fix for script in scripts for fix in script.fixes.values()):
         if not (seed := _find_seed(fix)):
@@ -122,7 +122,7 @@ def judge_seeds(scripts: Sequence[Script]) -> Iterator[Reason]:
 
 
 def judge_renewed_seeds(before: Script, after: Script) -> Iterator[Reason]:
-    """Yield the fixes that repeat their noise at the checkpoint between two settings.
+    """Yield a reason for each fix that has the same seed *before* and *after* a checkpoint.
 
     Swaps continue their random numbers from a restart file.
     """
@@ -156,14 +156,16 @@ class Judgement(NamedTuple):
     """The result of a rehearsal, which the checkpoints of a run keep."""
 
     doubts: tuple[Reason, ...] = ()
-    charges_stay: bool = False  # they are a ladder, and do not move with the configurations
+    charges_stay: bool = False  # the states differ in their charges, which are not exchanged
 
     def as_json(self) -> dict[str, Any]:
+        """Convert the judgement to a dictionary for the manifest of a checkpoint."""
         doubts = [[x.kind.value, x.fact, x.advice, x.level] for x in self.doubts]
         return {"doubts": doubts, "charges_stay": self.charges_stay}
 
     @classmethod
     def from_json(cls, content: Mapping[str, Any]) -> Judgement:
+        """Restore a judgement from the result of `as_json`."""
         doubts = (restored(x, y, kind).but(advice=cure) for kind, x, cure, y in content["doubts"])
         return cls(tuple(doubts), content["charges_stay"])
 
@@ -178,13 +180,17 @@ class Observation(NamedTuple):
 
 
 def describe_repetition(changes: str) -> Reason:
-    """Return the reason against a script that changes these parts of a system at a checkpoint."""
+    """Return the reason to distrust a script that alters the system again at each checkpoint.
+
+    Args:
+        changes: words for the parts of the system that it alters, such as "the step".
+    """
     fact = f"the script changes {changes} again after every checkpoint"
     return Reason(Kind.WRONG_ENSEMBLE, fact, "move that command to `structure`", "invalid")
 
 
 def observe(replica: Replica) -> Observation:
-    """Describe an instance that has run the script."""
+    """Read the settings, atoms and unit of pressure of a LAMMPS instance that ran the script."""
     script = read_settings(replica)
     return Observation(script, describe_system(replica, script), replica.units.pressure_GPa)
 
@@ -192,9 +198,16 @@ def observe(replica: Replica) -> Observation:
 def rehearse(
     file: RemdFile, state: Replica, restart: Path, seeds: Sequence[int]
 ) -> Observation | QuorumError:
-    """Load a state, and pass through a checkpoint if there is a second value for ${seed}.
+    """Try the script on a copy of a state, without steps or output, and report what it did.
 
-    An error that all ranks of the state have is returned.
+    Args:
+        state: the LAMMPS instance to copy.
+        restart: LAMMPS restart file from which the copy starts.
+        seeds: one value for ${seed}, or two. With two, the copy also passes through a checkpoint
+            and runs the script again with the second.
+
+    Returns:
+        The observation, or the error if all ranks of the state have it. Other errors are raised.
     """
     try:
         with _open_copy(state, restart, seeds[0]) as replica:
@@ -247,7 +260,10 @@ def _run_without_output(file: RemdFile, replica: Replica) -> None:
 def _judge_checkpoint(
     file: RemdFile, state: Replica, restarts: Sequence[Path], seed: int, script: Script
 ) -> tuple[Reason, ...]:
-    """Run the script again, on the first of some restart files with which LAMMPS accepts it."""
+    """Run the script again as after a checkpoint, and return the reasons against what it does.
+
+    The first of the *restarts* with which LAMMPS accepts the script is used.
+    """
     for restart in restarts:
         try:
             with _open_copy(state, restart, seed) as replica:
@@ -284,7 +300,13 @@ def _disturb(configuration: Configuration, system: LoadedSystem) -> Configuratio
 
 
 def judge(file: RemdFile, observations: Mapping[int, Observation], is_new: bool) -> Judgement:
-    """Judge the states, by their numbers. In a run that is not new, charges have been exchanged."""
+    """Decide from the observed states whether exchanges between them sample correctly.
+
+    Args:
+        observations: the result of `rehearse` or `observe`, by the number of the state.
+        is_new: whether no attempt was made yet. Otherwise charges have been exchanged already, and
+            cannot stay with their states.
+    """
     states = file.settings.states
     reasons: list[Reason] = []
     for s, x in observations.items():
@@ -293,7 +315,8 @@ def judge(file: RemdFile, observations: Mapping[int, Observation], is_new: bool)
         if reasons:
             break
     if file.settings.potential.surrogate:
-        reasons += (y for x in observations.values() for y in judge_fixes(x.script))
+        for observation in observations.values():
+            reasons += judge_fixes(observation.script)
     reasons += judge_seeds([x.script for x in observations.values()])
     systems = [x.system for x in observations.values()]
     charges = {x.charges_e.tobytes() for x in systems if x.charges_e is not None}

@@ -46,10 +46,10 @@ if TYPE_CHECKING:
 
 
 NAMES = ("ladder.dat", "states.dat")
-# A kinetic temperature is reported if it is off by more than this part and by more than these
+# A kinetic temperature is reported if it is off by more than this fraction and this many
 # standard errors. LAMMPS counts 3N − 3 momenta, but fix langevin moves 3N.
 _OFF_RELATIVE, _OFF_SIGMA, _FEW_ROWS = 0.05, 5.0, 20
-_SLOW = 0.2  # part of the possible round trips below which something holds replicas back
+_SLOW = 0.2  # fraction of the possible round trips below which the ladder has a bottleneck
 _ROWS = 1000  # rows worked on at a time
 
 
@@ -76,25 +76,29 @@ def count_exchanges(
 
 
 def probabilities(header: JournalHeader, rows: JournalRows) -> Array:
-    """(S, S) mean probability with which states s and t would exchange; NaN if it is not known."""
+    """Compute the mean acceptance probability (S, S) of each pair of states; NaN if unknown."""
     beta = np.array([1.0 / thermal_energy_eV(kelvin) for kelvin in header.temperatures_K])
-    work = np.array([p or 0.0 for p in header.pressures_GPa]) / EV_A3_GPA
+    pressures_eV_A3 = np.array([p or 0.0 for p in header.pressures_GPa]) / EV_A3_GPA
     total, count = np.zeros((2, len(beta), len(beta)))
     for part in (rows[start : start + _ROWS] for start in range(0, len(rows), _ROWS)):
         # energy of the configuration of state s (second axis) in state t (third axis)
         energies = part["crossed_eV"] if header.parameters else part["energy_eV"][:, :, None]
-        u = beta * (energies + work * part["volume_A3"][:, :, None])
+        u = beta * (energies + pressures_eV_A3 * part["volume_A3"][:, :, None])
         own = np.diagonal(u, axis1=1, axis2=2)
-        ratio = own[:, :, None] + own[:, None, :] - (u + u.transpose(0, 2, 1))
-        total += np.nansum(np.exp(np.minimum(0.0, ratio)), axis=0)
-        count += (~np.isnan(ratio)).sum(axis=0)
+        log_ratio = own[:, :, None] + own[:, None, :] - (u + u.transpose(0, 2, 1))
+        total += np.nansum(np.exp(np.minimum(0.0, log_ratio)), axis=0)
+        count += (~np.isnan(log_ratio)).sum(axis=0)
     with np.errstate(invalid="ignore"):
         return np.asarray(total / count)
 
 
 def status(folder: Path, attempts: int) -> str:
-    """Status of a run as text: a table of its states, a conclusion, and the time that the rest of
-    all `attempts` will take."""
+    """Describe the progress of a run: a table of its states, a conclusion, and the time left.
+
+    Args:
+        folder: output folder of the run.
+        attempts: number of exchange attempts of the whole run.
+    """
     if has_plan(folder) and not (folder / "journal.json").exists():
         plan = load_plan(folder)
         return (
@@ -119,9 +123,9 @@ def status(folder: Path, attempts: int) -> str:
         *_describe_driver(header, rows),
         *_describe_proposals(header, rows),
         *read_warnings([folder]),
-        *_wrong_temperatures(header, rows, means),
+        *_describe_wrong_temperatures(header, rows, means),
         conclusion(folder, header, exchange, mixing),
-        *_frozen_order(folder, header, rows),
+        *_describe_frozen_order(folder, header, rows),
         *list_first_departure(folder, header),
         _time_left(folder, len(rows), attempts),
     ]
@@ -129,7 +133,12 @@ def status(folder: Path, attempts: int) -> str:
 
 
 def write_summary(folder: Path, attempts: int) -> None:
-    """Write tables of the ladder, of the means of all states, and of the rows of each state."""
+    """Write tables of the ladder, of the means of all states, and of the rows of each state.
+
+    Args:
+        folder: output folder of the run, which has the journal and receives the tables.
+        attempts: number of exchange attempts of the whole run.
+    """
     header, rows = read_rows(folder)
     states = header.temperatures_K, header.pressures_GPa
     table = ladders.statistics_table(*_counted(folder, header, rows), *states)
@@ -157,6 +166,7 @@ def _text(head: str, form: str, *columns: Array) -> str:
 
 
 def _counted(folder: Path, header: JournalHeader, rows: JournalRows) -> tuple[Exchange, Mixing]:
+    """Count the exchanges of a run, starting from its newest checkpoint if that is usable."""
     for path in sorted(folder.glob("checkpoints/[0-9]*/manifest.json"))[-1:]:
         # without a usable checkpoint (damaged, removed, or newer than the rows), count all rows
         with suppress(QuorumError, KeyError, TypeError):
@@ -167,23 +177,28 @@ def _counted(folder: Path, header: JournalHeader, rows: JournalRows) -> tuple[Ex
 
 
 def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: Mixing) -> str:
-    """Sentence that says whether the ladder works, and what to change if it does not."""
-    shares = ladders.acceptance(exchange.proposed, exchange.probability)
+    """Say in a sentence whether the ladder mixes well, and what to change if it does not.
+
+    Args:
+        exchange, mixing: the counts from `count_exchanges`.
+    """
+    acceptance = ladders.acceptance(exchange.proposed, exchange.probability)
     if exchange.n == 1:
         return "One state makes no exchanges."
-    if np.isnan(shares).any():
+    if np.isnan(acceptance).any():
         return "Not all neighbours have tried an exchange yet."
-    k, trips = int(shares.argmin()), int(mixing.round_trips.sum())
-    least = f"{100 * shares[k]:.0f} %"
-    if shares[k] < ladders.RARE:
+    worst = int(acceptance.argmin())
+    trips = int(mixing.round_trips.sum())
+    least = f"{100 * acceptance[worst]:.0f} %"
+    if acceptance[worst] < ladders.RARE:
         return (
-            f"The ladder hardly mixes: only {100 * shares[k]:.2g} % of the exchanges between "
-            f"states {k} and {k + 1} are accepted. Take more states: quorum remd --plan "
-            f"{folder / NAMES[0]}"
+            f"The ladder hardly mixes: only {100 * acceptance[worst]:.2g} % of the exchanges "
+            f"between states {worst} and {worst + 1} are accepted. Take more states: "
+            f"quorum remd --plan {folder / NAMES[0]}"
         )
     too_early = f"{least} or more are accepted; it is too early to say whether replicas mix."
     if header.scheme == "neighbors":  # the possible number of round trips is known
-        per_trip = ladders.round_trip_attempts(shares)
+        per_trip = ladders.round_trip_attempts(acceptance)
         expected = exchange.number * exchange.n * header.per_attempt / per_trip
         if expected < 2 * exchange.n and trips < 2 * exchange.n:
             return too_early
@@ -199,8 +214,8 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
     return f"The ladder works: {least} or more are accepted; replicas made {trips} round trips."
 
 
-def _frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> list[str]:
-    """A sentence if an element was hardly swapped, which round trips do not show."""
+def _describe_frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> list[str]:
+    """Return a sentence if an element was hardly swapped, which round trips do not show."""
     states = [state_run(folder / NAME, header, rows, s) for s in range(len(header.temperatures_K))]
     coldest = min(add_logged_facts(states, folder), key=lambda run: run.temperature_K)
     if not coldest.swaps:
@@ -215,9 +230,11 @@ def _frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> lis
 
 
 def _time_left(folder: Path, n: int, attempts: int) -> str:
+    """Say that *n* of *attempts* are done, and estimate the time left from the files' dates."""
     if n >= attempts:
         return f"All {attempts} attempts are done."
-    text, last_s = f"{n} of {attempts} attempts are done", (folder / "journal.bin").stat().st_mtime
+    text = f"{n} of {attempts} attempts are done"
+    last_s = (folder / "journal.bin").stat().st_mtime
     manifests = folder.glob("checkpoints/[0-9]*/manifest.json")
     points = sorted((int(path.parent.name), path.stat().st_mtime) for path in manifests)
     # the journal is begun after the first checkpoint, and after the learning of a surrogate
@@ -239,7 +256,7 @@ def _duration(seconds: float) -> str:
 
 
 def _sampled(header: JournalHeader, rows: JournalRows, attempts: int) -> str:
-    """Table with kinetic temperature, energy and volume of the states, for numpy.loadtxt."""
+    """Format the kinetic temperature, energy and volume of the states, for numpy.loadtxt."""
     begin = f"# {len(rows)} attempts of {attempts}, {header.steps} steps before each; "
     lines = [f"{begin}means over the second half"]
     if not len(rows):
@@ -251,13 +268,17 @@ def _sampled(header: JournalHeader, rows: JournalRows, attempts: int) -> str:
             f"{s:4d} {header.temperatures_K[s]:9.2f} {kinetic[0]:9.2f} {kinetic[1]:7.2f} "
             f"{energy[0]:15.6f} {energy[1]:9.2g} {volume[0]:12.4f} {volume[1]:9.2g}"
         )
-    notes = [f"# {note}" for note in _wrong_temperatures(header, rows, means)]
+    notes = [f"# {note}" for note in _describe_wrong_temperatures(header, rows, means)]
     return "\n".join([*lines, *notes]) + "\n"
 
 
 def _means(header: JournalHeader, rows: JournalRows) -> list[list[tuple[float, float]]]:
-    """Kinetic temperature, energy and volume of each state, with errors, over the second half."""
-    half, names = rows[len(rows) // 2 :], ("kinetic_K", "energy_eV", "volume_A3")
+    """Average each state's kinetic temperature, energy and volume over the run's second half.
+
+    Each quantity is a pair of its mean and its standard error.
+    """
+    half = rows[len(rows) // 2 :]
+    names = ("kinetic_K", "energy_eV", "volume_A3")
     return [[_mean(half[name][:, s]) for name in names] for s in range(len(header.temperatures_K))]
 
 
@@ -270,7 +291,7 @@ def _describe_driver(header: JournalHeader, rows: JournalRows) -> list[str]:
 
 
 def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
-    """Return a sentence on the acceptance of a surrogate's stretches, if the run has one."""
+    """Return a sentence on how many of a surrogate's proposals were accepted, if there is one."""
     if ACCEPTED not in header.columns:
         return []
     shares = rows["columns"][-1, :, header.columns.index(ACCEPTED)] / len(rows)
@@ -281,10 +302,10 @@ def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
     ]
 
 
-def _wrong_temperatures(
+def _describe_wrong_temperatures(
     header: JournalHeader, rows: JournalRows, means: list[list[tuple[float, float]]]
 ) -> list[str]:
-    """A sentence for each state whose kinetic temperature is not the one asked for."""
+    """Return a sentence for each state whose kinetic temperature misses its target."""
     notes = []
     for s, kelvin in enumerate(header.temperatures_K):
         kinetic_K, noise_K = means[s][0]
@@ -298,6 +319,7 @@ def _wrong_temperatures(
 
 
 def _mean(values: Array) -> tuple[float, float]:
+    """Return the mean and its standard error, which is 0 for a short or constant series."""
     constant = len(values) < 4 or not np.ptp(values)
     return float(values.mean()), 0.0 if constant else float(np.sqrt(variance_of_mean(values)))
 
@@ -313,7 +335,7 @@ HeatCapacity = tuple[float, float, float]  # temperature in K, value in units of
 def heat_capacities(
     path: str, temperature_K: float | None = None, pressure_GPa: float | None = None
 ) -> list[HeatCapacity]:
-    """Heat capacities from the fluctuations of the potential energy, for each run in a file.
+    """Compute heat capacities from the fluctuations of the potential energy of a file's runs.
 
     If the volume changes, they are those of the potential energy plus P V.
 
@@ -352,7 +374,10 @@ def heat_capacities(
 
 
 def ladder_of_statistics(path: str) -> Ladder | None:
-    """Planner from the acceptance in a table of `statistics_table`; None for other files."""
+    """Make a planner of ladders from the acceptance rates in a table of `statistics_table`.
+
+    Returns None for any other file, and raises `QuorumError` if some neighbours never exchanged.
+    """
     with suppress(OSError), open(path, "rb") as file:  # the reader of runs reports missing files
         if file.readline().startswith(b"# replica exchange of "):
             table = np.loadtxt(path, ndmin=2)
@@ -366,13 +391,24 @@ def ladder_of_statistics(path: str) -> Ladder | None:
 def ladder_of_heat_capacity(
     low_K: float, high_K: float, capacities: Sequence[HeatCapacity]
 ) -> Ladder:
-    """Planner from one heat capacity or several, which are interpolated in ln T."""
+    """Make a planner of ladders from *low_K* to *high_K*, given one heat capacity or several.
+
+    Args:
+        capacities: temperature in K, heat capacity in units of k, and its error, as from
+            `heat_capacities`. They are interpolated in ln T.
+    """
     kelvin, C = np.array(sorted(capacity[:2] for capacity in capacities)).T
     return partial(ladders.plan, low_K, high_K, lambda T: np.interp(np.log(T), np.log(kelvin), C))
 
 
 def report(ladder: Ladder, n: int | None, acceptance: float) -> str:
-    """Text with the plan: several choices of acceptance, and the temperatures to copy."""
+    """Format a table of ladders for several acceptance rates, and the temperatures to copy.
+
+    Args:
+        ladder: the planner.
+        n: number of replicas of the ladder to copy; None chooses it by *acceptance*.
+        acceptance: target fraction of accepted exchanges between neighbours.
+    """
     lines = [
         "# acceptance: mean of neighbours; attempts: of one replica for a round trip, at least; "
         "per_trip: attempts per round trip of any of them",
@@ -408,12 +444,14 @@ def figure(header: JournalHeader, rows: JournalRows, *, title: str = "") -> Figu
     """Draw a replica exchange from the header and the rows of its journal, at least one row."""
     from matplotlib.ticker import MaxNLocator
 
-    n, kelvin = len(header.temperatures_K), np.array(header.temperatures_K)
+    n = len(header.temperatures_K)
+    kelvin = np.array(header.temperatures_K)
     mixing = Mixing(n)
     for permutation in (rows["replicas"][0], *rows["after"]):
         mixing.add(permutation)
     half = rows["energy_eV"][len(rows) // 2 :]
-    places, few = np.arange(n), n <= _MOST_NUMBERS
+    places = np.arange(n)
+    few = n <= _MOST_NUMBERS
     names = [f"{temperature:.4g}" for temperature in kelvin]
     with style():
         fig, panels = new_panels(6)
@@ -436,7 +474,8 @@ def figure(header: JournalHeader, rows: JournalRows, *, title: str = "") -> Figu
         image = matrix.imshow(shown, cmap="Blues", vmin=0, vmax=1, origin="lower", aspect="auto")
         if not few:  # there is no room for numbers in the cells
             fig.colorbar(image, ax=matrix)
-        if not few or sum(map(len, names[:: -(-n // _MOST_TICKS)])) > _MOST_DIGITS:
+        tick_stride = -(-n // _MOST_TICKS)  # rounded up
+        if not few or sum(map(len, names[::tick_stride])) > _MOST_DIGITS:
             matrix.tick_params(axis="x", rotation=90)
         for (s, t), value in np.ndenumerate(chances) if few else ():
             if s != t:
@@ -444,7 +483,7 @@ def figure(header: JournalHeader, rows: JournalRows, *, title: str = "") -> Figu
                 matrix.text(t, s, f"{value:.2f}", ha="center", va="center", size=6, color=ink)
         matrix.set(xlabel="$T$ / K", ylabel="$T$ / K", title="probability of an exchange")
         for ticks in (matrix.set_xticks, matrix.set_yticks):
-            ticks(places[:: -(-n // _MOST_TICKS)], names[:: -(-n // _MOST_TICKS)])
+            ticks(places[::tick_stride], names[::tick_stride])
 
         # only the last round trips: more would fill the panel with colour
         trips = mixing.round_trips

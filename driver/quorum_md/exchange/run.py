@@ -52,7 +52,7 @@ def frame_text(
     words: Mapping[str, object],
     masses_Da: Sequence[float] = (),
 ) -> str:
-    """A configuration as extended XYZ, with the energies of the members for `quorum reweight`.
+    """Format a configuration as extended XYZ, with the members' energies for `quorum reweight`.
 
     `words` are further keys and values of the comment line. The masses of the types, if they are
     given, become a column.
@@ -74,7 +74,10 @@ def frame_text(
 
 
 def _masses_for(path: Path, elements: Sequence[str], facts: SystemFacts) -> Sequence[float]:
-    """The masses of the types for a trajectory; none if natural, or if it was begun without."""
+    """Return the masses of the types that the trajectory *path* needs as a column, if any.
+
+    A new trajectory needs them unless all are natural. An existing one keeps its columns.
+    """
     comment = ""
     with contextlib.suppress(FileNotFoundError), open(path, encoding="utf-8") as lines:
         _, comment = lines.readline(), lines.readline()
@@ -107,11 +110,11 @@ class CheckpointFolder:
         self.folder, self.keep = folder, keep
 
     def part(self, attempt: int) -> Path:
-        """Folder of an unfinished checkpoint, which `finish` renames to `place`."""
+        """Return the folder of an unfinished checkpoint, which `finish` renames to `place`."""
         return self.folder / f".{attempt:06d}.part"
 
     def place(self, attempt: int) -> Path:
-        """Folder of the finished checkpoint after an attempt."""
+        """Return the folder of the finished checkpoint after an attempt."""
         return self.folder / f"{attempt:06d}"
 
     def begin(self, attempt: int) -> None:
@@ -147,11 +150,11 @@ class CheckpointFolder:
             shutil.rmtree(self.place(old), ignore_errors=True)
 
     def found(self) -> list[int]:
-        """Attempts of all finished checkpoints, oldest first."""
+        """List the attempts of all finished checkpoints, oldest first."""
         return sorted(int(path.name) for path in self.folder.glob("*") if path.name.isdecimal())
 
     def read(self) -> dict[str, Any]:
-        """Manifest of the newest checkpoint; `QuorumError` if it is damaged or missing."""
+        """Read the manifest of the newest checkpoint; `QuorumError` if damaged or missing."""
         attempts = self.found()
         if not attempts:
             raise QuorumError(f"{self.folder}: has no checkpoint; start the run without --resume")
@@ -192,6 +195,7 @@ def run(file: RemdFile, world: Any, *, resume: bool, began: float, learn: Learn)
     Args:
         resume: continue after the newest checkpoint.
         began: start of the job by time.monotonic, for its time limit.
+        learn: trains the surrogate, if the run has one; it returns False if it was stopped.
 
     Returns:
         0 if the last attempt is done, `STOPPED` if a signal or the time limit came first.
@@ -213,10 +217,13 @@ class _Run:
         self.file = file
         self._learn = learn
         self.world = world
-        self.settings, self.folder, self.root = file.settings, file.folder, world.rank == 0
+        self.settings = file.settings
+        self.folder = file.folder
+        self.root = world.rank == 0
         has_surrogate = self.settings.potential.surrogate
         self.states = (ProposingStates if has_surrogate else LammpsStates)(file, world)
-        n, exchange = len(self.settings.states.temperatures_K), self.settings.exchange
+        n = len(self.settings.states.temperatures_K)
+        exchange = self.settings.exchange
         self.exchange = Exchange(n, exchange.seed, exchange.scheme, exchange.per_attempt)
         self.mixing = Mixing(n)
         self.checkpoints = CheckpointFolder(
@@ -226,7 +233,7 @@ class _Run:
         self._biases = StateBiases(file)
         self.journal: records.Journal | None = None  # None on all ranks but the first
         self._lock: Any = None
-        self._has_warned = False  # that a state has left the data of its model
+        self._has_warned = False  # whether an extrapolation warning was logged
         self._n_atoms: int | None = None  # known once LAMMPS has the system
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
@@ -237,7 +244,8 @@ class _Run:
 
     def go(self, resume: bool, stop: files.Stop) -> int:
         """Run until the last attempt or a stop, and return the exit code."""
-        last, every = self.settings.exchange.attempts, self.settings.checkpoint.every
+        last = self.settings.exchange.attempts
+        every = self.settings.checkpoint.every
         same_files(self.world, files_of(self.file) | self.identity)
         if self.root:
             self._open_folder(resume)
@@ -297,7 +305,7 @@ class _Run:
                 file.close()
 
     def _accept(self, judgement: Judgement) -> None:
-        """Refuse a new run that has doubts. One that has begun goes on, and its record has them."""
+        """Keep a judgement. Its doubts refuse a new run; a continued run warns and records them."""
         if judgement.doubts and not self.attempt:
             raise self.file.error("lammps", judgement.doubts[0])
         self._judgement = judgement
@@ -332,6 +340,7 @@ class _Run:
             )
 
     def _attempt(self) -> None:
+        """Advance all states, write the frames that are due, and attempt one exchange."""
         samples = self.states.advance(self.states.n_steps)
         self.attempt += 1
         every = self.settings.output.trajectory
@@ -360,14 +369,16 @@ class _Run:
         sources = np.arange(len(samples))
         if self.journal is not None:  # rank 0
             rows = np.zeros(1, self.journal.header.dtype())
-            row, before = rows[0], self.exchange.permutation
+            row = rows[0]
+            before = self.exchange.permutation
             row["attempt"], row["step"] = self.attempt, samples[0].step
             for name in ("energy_eV", "volume_A3", "kinetic_K", "members_eV"):
                 row[name] = [getattr(sample, name) for sample in samples]
             row["columns"] = [[*x.columns, *self._swaps_per_atom(x)] for x in samples]
             if self.settings.states.variables:
                 row["crossed_eV"] = energies_eV
-            volumes, constant = row["volume_A3"], self.settings.states.pressure_GPa is None
+            volumes = row["volume_A3"]
+            constant = self.settings.states.pressure_GPa is None
             if constant and np.ptp(volumes) > _SAME_VOLUME * volumes[0]:
                 # without a pressure, decisions would leave out the work of the volume
                 raise self.file.error(
@@ -384,7 +395,7 @@ class _Run:
         return sources
 
     def _find_swapping(self, facts: SystemFacts) -> dict[str, dict[int, int]]:
-        """For the column of each element that may swap: the numbers of atoms of its types.
+        """Map the swap column of each element that may swap to the atom counts of its types.
 
         A continued run keeps the columns of its journal.
         """
@@ -472,6 +483,7 @@ class _Run:
         return dict(content["sizes"])
 
     def _build(self) -> SystemFacts:
+        """Start LAMMPS from the current checkpoint, and note what the script changes."""
         facts = self.states.build(self.checkpoints.place(self.attempt), self.attempt)
         if self._judgement is None:
             self._accept(self.states.judge_built(self.attempt))
@@ -509,7 +521,7 @@ class _Run:
         self.world.Barrier()
 
     def _warn_of_departures(self, header: records.JournalHeader) -> None:
-        """Pass on the first warning that a state has left the data; LAMMPS has no screen here."""
+        """Log the first extrapolation warning of any state, as LAMMPS has no screen here."""
         if not self._has_warned:
             for warning in records.list_first_departure(self.folder, header):
                 logger.info(warning)
@@ -517,7 +529,7 @@ class _Run:
 
     def _report(self, last: bool) -> None:
         """Print a line, and write records and tables if the run ends or has grown enough."""
-        of = max(self.attempt, self.settings.exchange.attempts)
+        n_attempts = max(self.attempt, self.settings.exchange.attempts)
         if last or self.attempt >= _GROWTH * self._recorded:
             # the import takes a second, and only this rank needs it
             from .report import write_summary
@@ -525,14 +537,17 @@ class _Run:
             journal = records.read_rows(self.folder)
             doubts = self._judgement.doubts if self._judgement else ()
             faults = dict.fromkeys(x for probe in read_probes([self.folder]) for x in probe.faults)
-            remarks = (*doubts, *judge_faults(faults)), (*read_warnings([self.folder]),)
+            reasons = (*doubts, *judge_faults(faults))
+            notes = (*read_warnings([self.folder]),)
             path = self.folder / records.NAME
-            records.write_exchange_records(path, *journal, self._n_atoms, self._biases, *remarks)
+            records.write_exchange_records(
+                path, *journal, self._n_atoms, self._biases, reasons, notes
+            )
             self._warn_of_departures(journal[0])
-            write_summary(self.folder, of)
+            write_summary(self.folder, n_attempts)
             self._recorded = self.attempt
-        end = ", the last" if self.attempt == of else ""
-        logger.info(f"attempt {self.attempt} of {of}{end}: checkpoint")
+        end = ", the last" if self.attempt == n_attempts else ""
+        logger.info(f"attempt {self.attempt} of {n_attempts}{end}: checkpoint")
         if last and not end:
             self._tell_to_resume()
 

@@ -24,7 +24,7 @@ _OF_STEPS = re.compile(r"f_|(step|time|elapsed|elaplong|ecouple|econserve)$")
 
 
 def check_surrogate(file: RemdFile) -> RemdFile:
-    """Return a run file, after raising `QuorumError` if it has a surrogate that it cannot use."""
+    """Return *file* unchanged, or raise `QuorumError` if its surrogate cannot be used."""
     settings = file.settings
     if not settings.potential.surrogate:
         return file
@@ -48,15 +48,15 @@ def check_surrogate(file: RemdFile) -> RemdFile:
 
 
 def judge_fixes(script: Script) -> Iterator[Reason]:
-    """Yield the fixes of a state that the moves of a surrogate do not replace."""
+    """Yield a reason for each fix of a state that the moves of a surrogate cannot replace."""
     for fix in script.fixes.values():
         if "dilate" in fix.args:
             yield _refuse(f"`dilate` of {fix.name}")
-        elif fix.style not in _REPLACED and not _holds_atoms(fix):
+        elif fix.style not in _REPLACED and not _fixes_atoms(fix):
             yield _refuse(fix.name)
 
 
-def _holds_atoms(fix: Fix) -> bool:
+def _fixes_atoms(fix: Fix) -> bool:
     return fix.style == "setforce" and all(x == "NULL" or number_of(x, {}) == 0 for x in fix.args)
 
 
@@ -66,7 +66,7 @@ def _refuse(subject: str) -> Reason:
 
 
 def check_potential(file: RemdFile, replica: Replica) -> None:
-    """Raise `QuorumError` if the potential of a built state can have no surrogate."""
+    """Raise `QuorumError` if a surrogate cannot serve the potential of a built LAMMPS instance."""
     if replica.lmp.extract_setting("molecule_flag"):
         fact = "knows only the elements of atoms, but the atom style has bonds"
         raise file.error("potential", f"surrogate: {fact}; leave it out")

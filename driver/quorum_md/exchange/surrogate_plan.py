@@ -40,20 +40,23 @@ class SurrogatePlan:
 
     @property
     def is_finished(self) -> bool:
+        """Whether the training of the surrogate has ended."""
         return self.n_cycles > 0
 
     def locate_round(self, folder: Path, n_ahead: int = 0) -> Path:
-        """Return the folder of the last fit in an output folder, or that of a later one."""
+        """Return the folder of the last fit in an output *folder*, or of *n_ahead* fits later."""
         return folder / _PLAN.parent / f"round-{self.n_fitted + n_ahead:02d}"
 
     def locate_model(self, folder: Path) -> Path:
+        """Return the model file of the last fit in an output *folder*."""
         return self.locate_round(folder) / MODEL
 
     def read_sites(self, folder: Path) -> Atoms:
-        """Return the first label, in which the regions of stretches are chosen."""
+        """Read the first training structure, in which the regions of local moves are chosen."""
         return read_frames(self.locate_round(folder, 1 - self.n_fitted) / LABELS)[0]
 
     def write(self, folder: Path) -> None:
+        """Write the plan to surrogate/plan.json in an output *folder*."""
         write_json(folder / _PLAN, _FORMAT.stamped(asdict(self)))
 
 
@@ -68,7 +71,10 @@ def load_plan(folder: Path) -> SurrogatePlan:
 
 
 def read_plan(file: RemdFile, attempt: int) -> SurrogatePlan:
-    """Return the plan with which a run goes on after an attempt; raises `QuorumError`."""
+    """Read the plan with which a run resumes after *attempt*; a new run gets an empty plan.
+
+    Raises `QuorumError` if the stored plan or its model is missing, or is for other temperatures.
+    """
     kelvins = file.settings.states.temperatures_K
     if not has_plan(file.folder):
         if attempt:

@@ -77,7 +77,7 @@ def _describe_biases(script: Script) -> tuple[Bias, ...]:
 
 
 def _describe_rest(script: Script, commands: list[str]) -> list[str]:
-    """Return all that determines the energy of a state without its biases."""
+    """Return the commands and fixes, other than biases, that determine the energy of a state."""
     fixes = [
         " ".join((fix.group, fix.style, *fix.args))
         for fix in script.fixes.values()
