@@ -36,8 +36,12 @@ TOO_SHORT = {"short", "drift", "variance"}  # kinds that a longer run may cure
 
 
 def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
-    """Reasons to refuse a run that passed `check_bulk`, `check_job` and `check_bias`, the most
-    telling first. By default, lateral stress may shift T_m by 1/400."""
+    """List the reasons to refuse a pinned run, with the most informative one first.
+
+    Args:
+        box: a run that has passed `check_bulk`, `check_job` and `check_bias`.
+        stress_GPa: the largest lateral stress; by default one that shifts T_m by 1/400.
+    """
     results = [
         check_phases(box) or check_shear(box),
         check_variance(box),
@@ -68,16 +72,16 @@ def check_job(run: Job, other: Job) -> Refusal | None:
             continue  # their scripts differ in comments at most
         if value != theirs:
             return Refusal("mixed", f"{key} is {value} in {run.name} and {theirs} in {other.name}")
-    kelvin = mean_of(run["temperature_K"])
-    off = abs(kelvin.value - run.temperature_K)
-    if off > _TEMPERATURE_OFF * run.temperature_K + 5 * kelvin.error:
-        measured = f"{kelvin.value:.1f} ± {kelvin.error:.1f} K"
+    measured_K = mean_of(run["temperature_K"])
+    off = abs(measured_K.value - run.temperature_K)
+    if off > _TEMPERATURE_OFF * run.temperature_K + 5 * measured_K.error:
+        measured = f"{measured_K.value:.1f} ± {measured_K.error:.1f} K"
         sentence = f"{run.name} is at {measured}, expected {run.temperature_K:g} K"
-        return Refusal("mixed", sentence, {"temperature_K": kelvin.value})
+        return Refusal("mixed", sentence, {"temperature_K": measured_K.value})
     # the pressure that shifts T_m by `_SHIFT`, given that on melting Δv ≤ v/10 and Δs ≥ k
-    limit = 10 * _SHIFT * run.kT_eV * run.n_atoms / run["volume_A3"].mean() * EV_A3_GPA
+    limit_GPa = 10 * _SHIFT * run.kT_eV * run.n_atoms / run["volume_A3"].mean() * EV_A3_GPA
     p = mean_of(run["pzz_GPa"])
-    if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit + 5 * p.error:
+    if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit_GPa + 5 * p.error:
         sentence = (
             f"pressure_GPa is {p.value:.4g} ± {p.error:.2g} in {run.name}, expected "
             f"{run.pressure_GPa:.4g}; raise bulk_equilibration_steps or lower barostat_steps, "
@@ -96,7 +100,7 @@ def check_job(run: Job, other: Job) -> Refusal | None:
 
 _BULK_BLOCKS = 8
 _SEPARATION = 6.0  # least distance of the bulk distributions of Q, in standard deviations
-_CHANGED = 0.4  # largest change within a bulk run, as a fraction of the way to the other phase
+_MAX_BULK_CHANGE = 0.4  # within a bulk run, as a fraction of the way to the other phase
 _LEAST_ENTROPY = 0.25  # of fusion, in k_B per atom: simple metals have 0.8, semiconductors 3.5
 
 
@@ -139,8 +143,14 @@ def check_separation(solid: Bulk, liquid: Bulk) -> Refusal | None:
 
 
 def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal | None:
-    """Refuse the bulk run `bulk` if its column `name`, "q" or "potential_eV", shows a change of
-    phase. The first block is ignored, and so are energies that `phases_in_box` gives as NaN."""
+    """Refuse a bulk run that melts or freezes on the way.
+
+    The first block of time is ignored, and so are energies that `phases_in_box` gives as NaN.
+
+    Args:
+        bulk: the run to test, which is either `solid` or `liquid`.
+        name: the column to test, "q" or "potential_eV".
+    """
     blocks = {}
     for phase in (solid, liquid):
         n, offset = phase.job.n_atoms, 0.0
@@ -153,7 +163,7 @@ def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal
     if len(means) < 2 or not np.isfinite(both).all():
         return None
     # the median, because the block in which the phase changes has a large error
-    if np.ptp(means) <= _CHANGED * np.ptp(both) + 5 * float(np.median(errors)):
+    if np.ptp(means) <= _MAX_BULK_CHANGE * np.ptp(both) + 5 * float(np.median(errors)):
         return None
     sentence = (
         f"{bulk.job.name} is not all {bulk.job.kind}: {name} per atom goes from {means[0]:.5g} to "
@@ -166,7 +176,11 @@ def check_one_phase(bulk: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal
 
 
 def usable_melts(solid: Bulk, melts: Sequence[Bulk]) -> tuple[list[Bulk], list[str]]:
-    """The melts that pass all checks and did not freeze, and the reason for each one left out."""
+    """Select the bulk melts that pass all checks against the bulk solid and have not frozen.
+
+    Returns:
+        The usable melts, and a sentence for each melt that is left out.
+    """
     good, reasons = [], []
     for melt in melts:
         refusal = (
@@ -201,17 +215,28 @@ _COLLAPSE = 10.0  # factor by which τ of Q may fall
 
 
 def least_fraction(box: PinnedRun) -> float:
-    """The smallest fraction of the box that is thick enough to count as a phase."""
+    """Return the smallest fraction of a pinned box that is thick enough to count as a phase."""
     return find_least_fraction(box.solid, box.run["lz_A"].mean())
 
 
 def find_least_fraction(solid: Bulk, length_A: float) -> float:
+    """Return the smallest fraction of a box that is thick enough to count as a phase.
+
+    Args:
+        solid: the bulk crystal, whose atomic volume gives the thickness of a layer.
+        length_A: the length of the box normal to the interfaces.
+    """
     layer_A = solid.volume_A3.value ** (1 / 3)
     return float(np.clip(_LAYERS * layer_A / length_A, _NARROWEST, _WIDEST))
 
 
 def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
-    """Solid fraction (n,) in blocks of time and its error, by each quantity that can measure it."""
+    """Estimate the solid fraction in blocks of time from each quantity that can measure it.
+
+    Returns:
+        The fractions and their errors, each (n_blocks,), under the key "q", and under "energy" and
+        "length" if the phases differ enough in energy and volume.
+    """
     run, solid, liquid = box.run, box.solid, box.liquid
     fractions = {"q": block_averages((run["q"] - box.q_liquid) / box.delta_q, _BLOCKS)}
     for name, column, a, b, least in (  # a melt may have the energy or volume of the crystal
@@ -229,7 +254,8 @@ def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
 
 def check_phases(box: PinnedRun) -> Refusal | None:
     """Refuse a box that froze or melted. The kind is "registry" if Q does not show it."""
-    least, fractions = least_fraction(box), _fractions(box)
+    least = least_fraction(box)
+    fractions = _fractions(box)
     by_q = fractions["q"][0]
     for name, (x, error) in sorted(fractions.items()):  # by energy, length and q
         # Interfaces make a box seem more liquid than it is, a small box by one layer each. A box
@@ -259,23 +285,27 @@ def check_phases(box: PinnedRun) -> Refusal | None:
 
 
 def _time(run: Job, block: int, n_blocks: int) -> str:
-    """Time at the middle of a block, as in "12 ps"."""
+    """Format the time at the middle of a block, as in "12 ps"."""
     rows = run.start + (block + 0.5) / n_blocks * run.n_frames
     return f"{rows * run.interval_fs / 1000:.3g} ps"
 
 
 def check_pace(box: PinnedRun) -> Refusal | None:
-    """Refuse a run in which τ of Q collapses: the interface is gone, and Q only vibrates."""
-    q, fs = box.run["q"], box.run.interval_fs
+    """Refuse a run in which the autocorrelation time τ of Q collapses.
+
+    The interface is then gone, and Q only vibrates.
+    """
+    q = box.run["q"]
+    interval_fs = box.run.interval_fs
     n_blocks = min(6, len(q) // 50)
     parts = np.array_split(q, n_blocks) if n_blocks > 3 else []
-    tau = np.array([len(part) / (2 * mean_of(part).independent) for part in parts]) * fs
-    for k in range(2, len(tau) - 1):
-        before, after = float(tau[:k].min()), float(tau[k:].max())
+    tau_fs = np.array([len(part) / (2 * mean_of(part).independent) for part in parts]) * interval_fs
+    for k in range(2, len(tau_fs) - 1):
+        before, after = float(tau_fs[:k].min()), float(tau_fs[k:].max())
         if before > _COLLAPSE * after:
             sentence = (
                 f"τ of Q fell from {before:.3g} to {after:.3g} fs at "
-                f"{_time(box.run, k, len(tau))}: there is no longer an interface that moves"
+                f"{_time(box.run, k, len(tau_fs))}: there is no longer an interface that moves"
             )
             return Refusal("collapse", sentence, {"before_fs": before, "after_fs": after})
     return None
@@ -298,7 +328,10 @@ _INDEPENDENT = 5.0
 
 
 def check_bias(run: Job, solid: Bulk) -> Refusal | None:
-    """Refuse a bias that differs from the one in job.json, or does not act."""
+    """Refuse a run whose recorded bias is not the κ/2 (Q − a)² of job.json, or does not act.
+
+    The bulk `solid` gives the scale on which Q counts as constant.
+    """
     q = run["q"]
     bias, expected = run["bias_eV"], run.kappa_eV / 2 * (q - run.center) ** 2
     off = float(np.abs(bias - expected).max())
@@ -323,15 +356,15 @@ def check_variance(box: PinnedRun) -> Refusal | None:
     # the sample mean absorbs a part of the variance
     ratio = box.variance_ratio * (1 + mean_of(q).error ** 2 / variance)
     # a run that hardly moves underestimates the error of var Q: ν is at most the independent values
-    freedom = 2 * variance**2 / max(float(variance_of_mean(q**2)), 1e-300)
-    freedom = max(1.0, min(freedom, box.q.independent))
-    chance = 2 * min(chdtr(freedom, freedom * ratio), chdtrc(freedom, freedom * ratio))
-    if abs(ratio - 1) <= _VARIANCE_OFF or chance > _CHANCE:
+    n_dof = 2 * variance**2 / max(float(variance_of_mean(q**2)), 1e-300)
+    n_dof = max(1.0, min(n_dof, box.q.independent))
+    p_value = 2 * min(chdtr(n_dof, n_dof * ratio), chdtrc(n_dof, n_dof * ratio))
+    if abs(ratio - 1) <= _VARIANCE_OFF or p_value > _CHANCE:
         return None
     condition = "free to move as an interface is" if ratio < 1 else "held by the bias alone"
-    off = f"{ratio:.2f} ± {(2 / freedom) ** 0.5 * ratio:.2f}"
+    off = f"{ratio:.2f} ± {(2 / n_dof) ** 0.5 * ratio:.2f}"
     sentence = f"var Q is {off} of kT/κ, expected 1: Q is not {condition}"
-    return Refusal("variance", sentence, {"variance_ratio": ratio, "chance": float(chance)})
+    return Refusal("variance", sentence, {"variance_ratio": ratio, "chance": float(p_value)})
 
 
 def check_window(box: PinnedRun) -> Refusal | None:
@@ -341,6 +374,13 @@ def check_window(box: PinnedRun) -> Refusal | None:
 
 
 def check_fraction(mean: float, width: float, least: float) -> Refusal | None:
+    """Refuse a solid fraction whose fluctuations come too near to either pure phase.
+
+    Args:
+        mean: the mean solid fraction, (⟨Q⟩ − Q_l)/(Q_s − Q_l).
+        width: its standard deviation.
+        least: the smallest fraction of the box that counts as a phase.
+    """
     if least <= mean - _WIDTHS * width and mean + _WIDTHS * width <= 1 - least:
         return None
     sentence = (
@@ -361,32 +401,37 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
     run, solid = box.run, box.solid
     of_interfaces_GPa = 0.0
     if limit is None:
-        limit, h = _STRESS_GPA, box.liquid.enthalpy_eV.value - solid.enthalpy_eV.value
+        limit = _STRESS_GPA
+        fusion_enthalpy_eV = box.liquid.enthalpy_eV.value - solid.enthalpy_eV.value
         area_A2 = solid.volume_A3.value ** (2 / 3)
         stress_eV_A2 = _INTERFACE_STRESS_KT * run.kT_eV / area_A2
         of_interfaces_GPa = 2 * EV_A3_GPA * stress_eV_A2 / float(run["lz_A"].mean())
         volume = solid.run["volume_A3"]
-        if np.ptp(volume) > 0 and h > 0:
+        if np.ptp(volume) > 0 and fusion_enthalpy_eV > 0:
             bulk_modulus = run.kT_eV * float(volume.mean() / volume.var())  # eV/Å³
-            limit = 0.5 * EV_A3_GPA * (_SHIFT * h * bulk_modulus / solid.volume_A3.value) ** 0.5
+            stress_squared = _SHIFT * fusion_enthalpy_eV * bulk_modulus / solid.volume_A3.value
+            limit = 0.5 * EV_A3_GPA * stress_squared**0.5
             if refusal := _check_edges(box, limit / (2 * EV_A3_GPA * bulk_modulus)):
                 return refusal
     for name in ("pxx_GPa", "pyy_GPa"):
         stress = mean_of(run[name])
-        off = stress.value - run.pressure_GPa
-        if abs(off) > limit + of_interfaces_GPa + 4 * stress.error:
+        off_GPa = stress.value - run.pressure_GPa
+        if abs(off_GPa) > limit + of_interfaces_GPa + 4 * stress.error:
             sentence = (
                 f"{name[:3]} is {stress.value:.4g} ± {stress.error:.2g} GPa, expected "
                 f"{run.pressure_GPa:.4g} within {limit + of_interfaces_GPa:.2g}: the crystal is "
                 "strained, as it has grown with defects or another composition; give another seed, "
                 "or a longer box"
             )
-            return Refusal("stress", sentence, {"off_GPa": off, "limit_GPa": limit})
+            return Refusal("stress", sentence, {"off_GPa": off_GPa, "limit_GPa": limit})
     return None
 
 
 def _check_edges(box: PinnedRun, most_strain: float) -> Refusal | None:
-    """Refuse a box whose width is not that of the bulk crystal, whose modulus is about 2B."""
+    """Refuse a box whose width differs from the bulk crystal's by more than `most_strain`.
+
+    The caller converts its limit of stress to this strain with a modulus of about 2B.
+    """
     for name in ("lx_A", "ly_A"):
         own_A, bulk_A = float(box.run[name].mean()), mean_of(box.solid.run[name])
         if abs(own_A - bulk_A.value) > most_strain * bulk_A.value + 4 * bulk_A.error:
@@ -430,12 +475,12 @@ def check_drift(box: PinnedRun) -> Refusal | None:
         if not np.isfinite(span):
             continue
         follows = (run["q"] - box.q_liquid) / -box.delta_q * span if name != "q" else 0.0
-        change, error, freedom = _trend(run[name] - follows)
+        change, error, n_dof = _trend(run[name] - follows)
         if name == "q":  # its variance is known
             residual = float(run[name].var()) - change**2 / 12
             error /= min(1.0, max(residual / width**2, 1e-3))
-        chance = 2 * stdtr(freedom, -abs(change) / max(error, 1e-300))
-        if abs(change) <= least or chance > _CHANCE / 3:
+        p_value = 2 * stdtr(n_dof, -abs(change) / max(error, 1e-300))
+        if abs(change) <= least or p_value > _CHANCE / 3:
             continue
         first = float(run[name].mean()) - change / 2
         sentence = (
@@ -466,9 +511,9 @@ def check_length(box: PinnedRun) -> Refusal | None:
     run, independent = box.run, box.q.independent
     if independent >= _INDEPENDENT:
         return None
-    tau = run.n_frames / (2 * independent) * run.interval_fs
+    tau_fs = run.n_frames / (2 * independent) * run.interval_fs
     sentence = (
         f"{run.n_frames * run.interval_fs / 1000:.3g} ps hold {independent:.1f} independent values "
-        f"of Q (τ = {tau / 1000:.3g} ps), at least {_INDEPENDENT:g} are needed; run longer"
+        f"of Q (τ = {tau_fs / 1000:.3g} ps), at least {_INDEPENDENT:g} are needed; run longer"
     )
-    return Refusal("short", sentence, {"independent": independent, "tau_fs": tau})
+    return Refusal("short", sentence, {"independent": independent, "tau_fs": tau_fs})

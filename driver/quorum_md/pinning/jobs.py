@@ -34,8 +34,8 @@ from .plan import MeltPlan, Plan
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
 LOG = "log.lammps"
-_PINNED_PER_BULK = 20  # ratio of their steps, in a run with a goal
-# A checkpoint without a number lacks "outside_data". Only a job with walls has version 2.
+_PINNED_PER_BULK = 20  # steps of a pinned run per step of its bulk runs, in a run with a goal
+# A checkpoint without a version lacks "outside_data". Only a job with walls has version 2.
 _FORMAT = Format("quorum-md pin", 2)
 # columns that an engine reports, before the member energies; pressures are as the barostat sees
 ROW = (
@@ -43,13 +43,16 @@ ROW = (
     "pxx_GPa", "pyy_GPa", "pzz_GPa", "q", "bias_eV",
 )  # fmt: skip
 COLUMNS = ("time_fs", *ROW)
-_OF_WALL = "wall_"  # start of the name of a wall's column
+_WALL_PREFIX = "wall_"  # start of the name of a wall's column
 
 
 def name_wall_columns(n_walls: int) -> list[str]:
-    """Return the columns between `COLUMNS` and the members: x, dW/dx and W of each wall W(x)."""
+    """Return the names of the columns of the walls, which follow `COLUMNS` in series.dat.
+
+    Each wall W(x) has three columns: its argument x, the slope dW/dx and the energy W.
+    """
     ends = "argument", "slope_eV", "eV"
-    return [f"{_OF_WALL}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
+    return [f"{_WALL_PREFIX}{k}_{end}" for k in range(1, n_walls + 1) for end in ends]
 
 
 # --- List of jobs ---------------------------------------------------------------------------------
@@ -66,10 +69,11 @@ class Planned:
     number: int = 0  # index of the seed, for pinned runs
     fraction: float | None = None  # first element's share of the melt; None: as in the crystal
     factor: float = 1.0  # multiplies κ in control runs
-    steps: int = field(default=0, compare=False)  # that it records, if a goal has chosen them
+    steps: int = field(default=0, compare=False)  # recorded steps, if a goal has chosen them
 
     @property
     def name(self) -> str:
+        """The name of the job and of its folder, such as "pinned-1350.0K-0"."""
         name = f"{self.kind}-{label_K(self.temperature_K)}"
         name += "" if self.fraction is None else f"-{label_x(self.fraction)}"
         name += f"-{self.number}" if self.kind == "pinned" else ""
@@ -77,7 +81,7 @@ class Planned:
 
 
 def temperatures(file: PinFile) -> tuple[float, ...]:
-    """Temperatures of pin.toml; with "find", those chosen so far."""
+    """Return the temperatures of pin.toml in K; with "find", those that are chosen so far."""
     state, path = file.settings.state, file.folder / TEMPERATURES
     if state.temperatures_K != "find" or not path.exists():
         return state.first_K
@@ -92,33 +96,38 @@ def temperatures(file: PinFile) -> tuple[float, ...]:
 
 
 def words(numbers: Iterable[float]) -> str:
-    """Numbers separated by spaces."""
+    """Format numbers briefly, separated by spaces."""
     return " ".join(f"{x:g}" for x in numbers)
 
 
 def planned_jobs(file: PinFile) -> list[Planned]:
-    """Jobs at all temperatures that are known, the bulk ones first.
+    """List the jobs at all temperatures that are known so far, with the bulk runs first.
 
-    A melt is pinned at its own temperatures and compared with the bulk melts of all compositions.
+    Each melt is pinned at its own temperatures, and is compared with the bulk melts of all
+    compositions. In a run with a goal, goal.json decides which jobs there are.
     """
     if file.settings.has_goal:
         return _list_jobs_of_goal(file)
-    settings, liquid, known = file.settings, file.settings.liquid, temperatures(file)
+    settings = file.settings
+    liquid = settings.liquid
+    known_K = temperatures(file)
     own_K: dict[Any, Any] = dict(zip(liquid.fractions, liquid.temperatures_K, strict=False))
     bulk, pinned = [], []
-    for label, kelvin in {label_K(t): t for t in chain(known, *own_K.values())}.items():
+    for label, temperature_K in {label_K(t): t for t in chain(known_K, *own_K.values())}.items():
         for x in (None, *liquid.fractions):
-            bulk.append(Planned("liquid", kelvin, fraction=x))
-            if label in map(label_K, own_K.get(x, known)):
-                pinned += [Planned("pinned", kelvin, k, x) for k in range(len(settings.run.seeds))]
+            bulk.append(Planned("liquid", temperature_K, fraction=x))
+            if label in map(label_K, own_K.get(x, known_K)):
+                pinned += [
+                    Planned("pinned", temperature_K, k, x) for k in range(len(settings.run.seeds))
+                ]
                 factors = settings.pin.control_kappas
-                pinned += [Planned("pinned", kelvin, 0, x, factor) for factor in factors]
-        bulk.append(Planned("solid", kelvin))
+                pinned += [Planned("pinned", temperature_K, 0, x, factor) for factor in factors]
+        bulk.append(Planned("solid", temperature_K))
     return bulk + pinned
 
 
 def _list_jobs_of_goal(file: PinFile) -> list[Planned]:
-    """Return the jobs that a goal has asked for so far. Bulk runs grow with their pinned ones."""
+    """List the jobs that a goal has asked for so far. Longer pinned runs get longer bulk runs."""
     settings = file.settings
     run = settings.run
     first = [MeltPlan(None, (x,), (run.production_steps,)) for x in settings.state.first_K]
@@ -194,49 +203,55 @@ class Job(Restorable):
         return self.columns[column]
 
     def left_data(self) -> list[Reason]:
-        """The reason against a job that was outside the data of its model in the rows it has."""
+        """Return the extrapolation warnings of the model that concern the frames of this job."""
         steps = self._interval_steps * (self.start + 1 + np.arange(self.n_frames))
         return Outside.at(self.departures, steps).reasons(self.name)
 
     @property
     def models(self) -> dict[str, str]:
-        """The model files among those of the potential, by the start of their SHA-256."""
+        """The names of the potential's model files (.pt), keyed by the start of their SHA-256."""
         name, _, digest = self.potential.rpartition(" ")
         every = self.potential_files | {name: digest}
         return {digest: name for name, digest in every.items() if name.endswith(".pt")}
 
     @property
     def name(self) -> str:
+        """The name of the job's folder."""
         return Path(self.folder).name
 
     @property
     def is_fourier_mode(self) -> bool:
+        """Whether the order parameter Q is a Fourier mode of the density (rhok)."""
         return self.order_parameter.startswith("rhok ")
 
     @property
     def n_frames(self) -> int:
+        """The number of rows of the time series, without the discarded ones."""
         return len(self.columns["q"])
 
     @property
     def n_members(self) -> int:
+        """The number of committee members whose energies were recorded; may be 0."""
         return self.members_eV.shape[1]
 
     @property
     def n_walls(self) -> int:
-        return sum(name.startswith(_OF_WALL) for name in self.columns) // 3
+        """The number of PLUMED walls whose columns were recorded."""
+        return sum(name.startswith(_WALL_PREFIX) for name in self.columns) // 3
 
     @property
     def gaps_eV(self) -> Array:
-        """(n, K) energies of the members less the driving one."""
+        """Each member's energy minus that of the driving potential, shape (n_frames, n_members)."""
         return self.members_eV - self["potential_eV"][:, None]
 
     @property
     def kT_eV(self) -> float:
+        """The thermal energy at the temperature of the job."""
         return thermal_energy_eV(self.temperature_K)
 
     @property
     def enthalpy_eV(self) -> Array:
-        """(n,) U + P V of the box, without the kinetic part."""
+        """The enthalpy U + PV of the box without kinetic energy, shape (n_frames,)."""
         return self["potential_eV"] + self.pressure_GPa / EV_A3_GPA * self["volume_A3"]
 
 
@@ -244,11 +259,15 @@ _JOB_KEYS = {f.name for f in fields(Job)} - {"folder", "columns", "members_eV", 
 
 
 def read_jobs(folder: str | Path) -> list[Job]:
-    """Read the jobs in a folder that have begun to record; `QuorumError` for no job or a copy."""
+    """Read all jobs of an output folder that have begun to record their time series.
+
+    Raises:
+        QuorumError: the folder has no job, or a job is damaged or is a copy of another.
+    """
     places = sorted(path.parent for path in Path(folder).glob(f"*/{JOB}"))
     if not places:
         raise QuorumError(f"{folder}: holds no job of interface pinning; give an output folder")
-    jobs = [read_job(place) for place in places if b"\n" in _bytes(place / SERIES)]
+    jobs = [read_job(place) for place in places if b"\n" in _read_bytes(place / SERIES)]
     begun: dict[bytes, Job] = {}
     for job in jobs:  # a copy has the same first row, even if one of the two was extended
         first = np.array([x[:1] for x in job.columns.values()]).tobytes()
@@ -259,20 +278,21 @@ def read_jobs(folder: str | Path) -> list[Job]:
 
 def read_job(folder: str | Path) -> Job:
     """Read one job folder; raises `QuorumError` if its files are missing or damaged."""
-    place, cure = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
-    content = files.read_json(place / JOB, cure)
+    place = Path(folder)
+    advice = f"put it back from a copy, or remove {folder} to run the job again"
+    content = files.read_json(place / JOB, advice)
     check_former_sites(place, content)
     settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
     job = from_table(str(place / JOB), Job, settings)
     # a job that was copied without its checkpoint has no checksum
-    saved = _FORMAT.read(place / CHECKPOINT, cure) if (place / CHECKPOINT).exists() else {}
+    saved = _FORMAT.read(place / CHECKPOINT, advice) if (place / CHECKPOINT).exists() else {}
     try:
         data = (place / SERIES).read_bytes()
         if saved.get("crc32") is not None and zlib.crc32(data[: saved["bytes"]]) != saved["crc32"]:
             raise ValueError("it fails its checksum")
         names, numbers = _table(data)
     except (OSError, ValueError) as error:
-        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {cure}") from error
+        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {advice}") from error
     bad = np.argwhere(~np.isfinite(numbers))
     if len(bad):
         row, column = bad[0]
@@ -281,7 +301,7 @@ def read_job(folder: str | Path) -> Job:
             "this run blew up; run it again with a smaller time step"
         )
         job, numbers = replace(job, status="failed", reason=reason), numbers[:row]
-    own = [*COLUMNS, *(name for name in names if name.startswith(_OF_WALL))]
+    own = [*COLUMNS, *(name for name in names if name.startswith(_WALL_PREFIX))]
     columns = {name: numbers[:, names.index(name)] for name in own}
     members = numbers[:, [k for k, name in enumerate(names) if name not in own]]
     if job.is_surrogate:  # its members say nothing of the potential
@@ -299,7 +319,7 @@ def read_job(folder: str | Path) -> Job:
 
 
 def is_of_earlier_release(folder: Path) -> bool:
-    """Return whether 0.6.0 or an earlier release began a folder, whose jobs then list no walls."""
+    """Return whether the jobs of a folder have the older job.json, which has no key "walls"."""
     for path in sorted(folder.glob(f"*/{JOB}")):
         with suppress(QuorumError):  # its job reports the damage
             return "walls" not in files.read_json(path, "")
@@ -307,7 +327,12 @@ def is_of_earlier_release(folder: Path) -> bool:
 
 
 def check_former_sites(folder: Path, content: dict[str, Any]) -> None:
-    """Raise `QuorumError` if job.json is that of an antifluorite on the wrong sites."""
+    """Raise `QuorumError` if a stored job simulated an antifluorite with swapped elements.
+
+    Args:
+        folder: the folder of the job, for the message.
+        content: the content of its job.json.
+    """
     structure, _, formula = str(content.get("crystal", "")).partition(",")[0].partition(" ")
     if formula.isalnum() and correct_former_formula(structure, formula):
         raise QuorumError(
@@ -317,25 +342,33 @@ def check_former_sites(folder: Path, content: dict[str, Any]) -> None:
 
 
 def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
-    """The stretches outside the data that a checkpoint lists, or else those in the log."""
+    """Return the intervals of steps in which a job had extrapolation warnings.
+
+    Args:
+        folder: the folder of the job. Its log is searched if the checkpoint has no such list.
+        checkpoint: the content of checkpoint.json.
+    """
     if "outside_data" in checkpoint:
         return [
             from_table(str(folder / CHECKPOINT), Departure, x) for x in checkpoint["outside_data"]
         ]
     # every block echoes its stage, and each attempt ends with the blocks of the production
-    log = _bytes(folder / LOG).decode(errors="replace")
+    log = _read_bytes(folder / LOG).decode(errors="replace")
     production = re.split("(?m)^# stage (?!produce)", log)[-1].partition("# stage produce")[2]
     first = re.search(r"(?m)^ *Step .*\n *(\d+)", production)
     return [x.moved(-int(first[1])) for x in of_looks(production.splitlines())] if first else []
 
 
-def _bytes(path: Path) -> bytes:
-    """Content of a file; empty if it does not exist."""
+def _read_bytes(path: Path) -> bytes:
+    """Return the content of a file, which is empty if the file does not exist."""
     return path.read_bytes() if path.exists() else b""
 
 
 def _table(data: bytes) -> tuple[list[str], Array]:
-    """Names and (n, names) numbers; a last row that is still being written is left out."""
+    """Parse series.dat into the names of its columns and an array (n_rows, n_columns).
+
+    A last row that is still being written is left out.
+    """
     lines = data[: data.rfind(b"\n") + 1].decode().splitlines()
     header = [line for line in lines if line.startswith("#")] or [""]
     names = header[-1].lstrip("# ").split()
@@ -371,25 +404,27 @@ class JobFolder:
         self.path, self.job = root / job.name, job
 
     def lock(self) -> Any:
-        """Create the folder and lock it against other runs, until the result is closed."""
+        """Create the folder and lock it against other runs, until the returned lock is closed."""
         with files.writing(self.path, files.CONTINUE):
             self.path.mkdir(parents=True, exist_ok=True)
         return files.lock(self.path / ".lock")
 
     def status(self) -> str:
+        """Return the status of the job: "new", "running", "done" or "failed"."""
         return str(self.content().get("status", "new"))
 
     def content(self) -> dict[str, Any]:
-        """Content of job.json; empty if there is none."""
+        """Read job.json; the result is empty if there is no such file yet."""
         if not (self.path / JOB).exists():
             return {}
         return files.read_json(self.path / JOB, f"remove {self.path} to run the job again")
 
     def write(self, content: dict[str, Any]) -> None:
+        """Replace job.json with the given content."""
         files.write_json(self.path / JOB, content)
 
     def checkpoint(self) -> Checkpoint | None:
-        """The last checkpoint, or None; raises `QuorumError` if one of its files is damaged."""
+        """Read the last checkpoint, if any; raises `QuorumError` if its files are damaged."""
         path = self.path / CHECKPOINT
         if not path.exists():
             return None
@@ -400,7 +435,7 @@ class JobFolder:
             checkpoint = Checkpoint(**content, departures=departures if content["bytes"] else [])
             if checkpoint.state and digest != self._hash(checkpoint.state):
                 raise ValueError(f"{checkpoint.state} is not what it was")
-            data = _bytes(self.path / SERIES)[: checkpoint.bytes]
+            data = _read_bytes(self.path / SERIES)[: checkpoint.bytes]
             if len(data) != checkpoint.bytes or checkpoint.crc32 not in (None, zlib.crc32(data)):
                 raise ValueError(f"{SERIES} is not what it was")
             checkpoint.crc32 = zlib.crc32(data)
@@ -413,17 +448,25 @@ class JobFolder:
         return checkpoint
 
     def n_rows(self, at: Checkpoint) -> int:
-        """Rows of series.dat that a checkpoint counts."""
-        lines = _bytes(self.path / SERIES)[: at.bytes].splitlines()
+        """Count the rows that series.dat had at the checkpoint `at`."""
+        lines = _read_bytes(self.path / SERIES)[: at.bytes].splitlines()
         return sum(not line.startswith(b"#") for line in lines)
 
     def finish_block(self, new: Checkpoint, rows: list[str], head: str) -> None:
-        """Append rows, then write the checkpoint that counts them. The state file must exist."""
+        """Append the rows of a block to series.dat, and then write the checkpoint.
+
+        Args:
+            new: the checkpoint after the block. Its state file must exist. Its length and checksum
+                of series.dat are updated in place.
+            rows: lines of text, each with its newline.
+            head: the header, which is written only if series.dat is still empty.
+        """
         data = ((head if new.bytes == 0 else "") + "".join(rows)).encode()
         if data:
             series = files.GrowingFile(self.path / SERIES, new.bytes)
             series.append(data)
-            new.crc32 = zlib.crc32(data, new.crc32 or 0 if new.bytes else 0)
+            previous_crc32 = (new.crc32 or 0) if new.bytes else 0
+            new.crc32 = zlib.crc32(data, previous_crc32)
             new.bytes = series.sync()
         with files.writing(self.path / new.state, files.CONTINUE):
             digest = self._hash(new.state)
