@@ -133,13 +133,14 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
         parts: pairs of free energies and their factor.
 
     Raises:
-        QuorumError: the numbers of members differ, or the first and last committee do.
+        QuorumError: the parts are of different committees.
     """
     sizes = [len(part.members_eV) for part, _ in parts]
     if len(set(sizes)) > 1:
         raise QuorumError(f"free energies: got {' and '.join(map(str, sizes))} members")
     origins = [part.origin for part, _ in parts]
-    check_same_committee(origins[0], origins[-1], (sizes[0], sizes[-1]))
+    for origin in origins[1:]:
+        check_same_committee(origins[0], origin, (sizes[0], sizes[0]))
 
     def hypot(errors: str) -> Array:
         squares = [(factor * getattr(part, errors)) ** 2 for part, factor in parts]

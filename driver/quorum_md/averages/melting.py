@@ -257,7 +257,7 @@ def melting_point(
         degree: degree of the polynomial in T, 1 or 2.
         enthalpies: (n_h, 3) temperature in K, h_liquid − h_solid per atom of the driving potential
             in eV, and its error. One temperature is enough if there are `degree` enthalpies.
-        _enthalpy_shifts: δh of the members at each temperature. With these, members whose distance
+        enthalpy_shifts: δh of the members at each temperature. With these, members whose distance
             is judged may melt anywhere, and get their own enthalpies of fusion.
 
     Raises:

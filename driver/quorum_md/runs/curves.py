@@ -58,7 +58,7 @@ TEMPERATURE, PRESSURE = Scanned("temperature", "T", "K"), Scanned("pressure", "P
 
 @dataclass(frozen=True)
 class PooledCurve:
-    """One number of an observable in pooled runs; it is an `averages._position.Curve`."""
+    """One number of an observable in pooled runs; it is an `averages.positions.Curve`."""
 
     frames: Run  # as `pool.pooled` gives them, at any state
     observable: Observable
