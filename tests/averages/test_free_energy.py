@@ -1,5 +1,7 @@
 """Free energies of members and melting points against exact answers."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -12,6 +14,8 @@ from quorum_md.averages import (
     shifted_melting_point,
     temperature_weights,
 )
+from quorum_md.averages.free_energy import combined
+from quorum_md.averages.origin import Origin
 from quorum_md.errors import QuorumError
 
 SLOPES = np.array([-0.12, -0.03, 0.05, 0.10])
@@ -75,6 +79,13 @@ def test_stiffness_at_another_temperature_and_with_a_bias():
         biased.append((result.members_eV - KT * exact) / result.statistical_errors_eV)
     assert_unit_normal(z)
     assert_unit_normal(biased)
+
+
+def test_every_part_of_a_sum_is_of_one_committee():
+    plain = free_energies(linear(1)[1], kT_eV=KT)
+    own, other = (replace(plain, origin=Origin(potentials=(*names,))) for names in ("abcd", "abce"))
+    with pytest.raises(QuorumError, match="expected one committee"):
+        combined([(own, 1.0), (other, -0.5), (own, -0.5)])
 
 
 def test_differences_are_formed_member_by_member():

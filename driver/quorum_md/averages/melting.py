@@ -272,8 +272,10 @@ def melting_point(
     mu = finite("delta_mu_eV", delta_mu_eV, len(T))
     error = finite("delta_mu_errors_eV", delta_mu_errors_eV, len(T))
     fusion = finite("enthalpies", np.reshape(enthalpies, (len(enthalpies), 3)), "temperatures", 3)
-    least = min([*error, *fusion[:, 2]])
-    expect(least > 0, "delta_mu_errors_eV", float(least), "positive numbers")
+    least_eV = float(error.min(initial=np.inf))
+    expect(least_eV > 0, "delta_mu_errors_eV", least_eV, "positive numbers")
+    least_eV = float(fusion[:, 2].min(initial=np.inf))
+    expect(least_eV > 0, "enthalpies", least_eV, "positive errors")
     n_temperatures = len(np.unique(T))
     known = n_temperatures + min(degree, len(np.unique(fusion[:, 0])))
     few = f"1 or 2, and fewer than temperatures ({n_temperatures})"

@@ -100,7 +100,8 @@ def _describe_energy(runs: Sequence[PinnedRun]) -> str:
     """
     independent = sum(mean_of(run.run["potential_eV"]).independent for run in runs)
     if independent < INDEPENDENT_DOUBTFUL:
-        return f"the energy has only {independent:.1f} independent values (limit 20)"
+        limit = f"limit {INDEPENDENT_DOUBTFUL:.0f}"
+        return f"the energy has only {independent:.1f} independent values ({limit})"
     seen_eV2, expected_eV2, of_bulk_eV2 = np.mean([_split_variance(run) for run in runs], axis=0)
     # a narrow range of positions would hide in the noise of the bulk
     if expected_eV2 > of_bulk_eV2 / 2 and seen_eV2 < _LEAST_MOTION * expected_eV2:
