@@ -53,7 +53,13 @@ def thermostat_doubt(ratio: float, error: float) -> Reason | None:
 
 
 def fluctuation_doubt(growth: float, error: float) -> Reason | None:
-    """Return a reason if `growth` ± `error`, the result of `growth_ratio`, is not 1; else None."""
+    """Return a reason if energies rise with T by more or less than their fluctuations imply.
+
+    The result is None if the two agree, as they must in the canonical ensemble.
+
+    Args:
+        growth, error: the ratio from `growth_ratio`, which should be 1, and its standard error.
+    """
     if not _is_off(growth, error):
         return None
     return Reason(
@@ -132,5 +138,5 @@ def growth_ratio(cold: Array, hot: Array, kT_cold: float, kT_hot: float) -> tupl
 
 
 def _is_off(ratio: float, error: float) -> bool:
-    """Return whether a ratio differs from 1 both significantly and by enough to matter."""
+    """Return whether a ratio differs from 1 by more than both 0.1 and 3.5 standard errors."""
     return abs(ratio - 1) > max(_ALLOWED, _SIGMAS * error)

@@ -50,6 +50,7 @@ def measure_centring(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Centring:
 
     Args:
         gaps_eV: (n, K) energy of each member minus that of the driving potential, in n frames.
+        n_atoms: number of atoms in a frame.
     """
     h = np.column_stack([gaps_eV, gaps_eV.mean(axis=1)]) / kT_eV
     centred = h - h.mean(axis=0)
@@ -80,6 +81,7 @@ def judge_average(
         order: order of the cumulant expansion.
         width: the standard deviation of the observable, times its `thermal_share`.
         error: the sampling error and the model error of the average together.
+        n_atoms: number of atoms in a frame.
     """
     sigma_h = np.sqrt(run.weights.values @ run.reduced(slice(None))[:, -1] ** 2)
     distance = float(compute_distances(sigma_h, n_atoms))

@@ -138,6 +138,7 @@ class RunningAverage:
         moments = Moments([series], np.atleast_2d(self._origin))
 
         def average(method: str) -> Reweighted:
+            """Compute the result by one method, "direct" or "cumulant"."""
             estimate = evaluate(moments, method=method, order=self.order)
             return summarise(estimate, overlap, self.kT_eV, n, method, self.order, self._shape)
 

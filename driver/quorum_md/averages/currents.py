@@ -51,7 +51,12 @@ def zero_frequency(runs: Sequence[ArrayLike]) -> tuple[float, float, float]:
         raise QuorumError("current: is 0 in all frames")
 
     def fit(length: int) -> tuple[float, float, float, int]:
-        """Return ln S(0), its variance, ln of the mean square, and the number of blocks."""
+        """Fit the current after averaging it over blocks of `length` frames.
+
+        Returns:
+            ln S(0), its variance, the logarithm of the mean square of the scaled block means, and
+            the number of blocks.
+        """
         blocks = [np.sqrt(length) * block_means(run, length) for run in series]
         square = sum(float((x**2).sum()) for x in blocks) / sum(x.size for x in blocks)
         return *_fit_autoregressive(blocks), float(np.log(square)), sum(map(len, blocks))

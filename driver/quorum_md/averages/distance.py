@@ -41,7 +41,10 @@ def measure_distances(gaps_eV: Array, kT_eV: float, n_atoms: int) -> Array:
 
 
 def describe_distances(distances: Array, *, has_limit: bool = True) -> str:
-    """Return "distance of the members: ε = 0.12, 0.08 (limit 0.33)", with a range for many."""
+    """Return a line such as "distance of the members: ε = 0.12, 0.08 (limit 0.33)".
+
+    More than eight members are given as a range. The limit is shown only with `has_limit`.
+    """
     numbers = ", ".join(map(_format_distance, distances))
     if len(distances) > _MOST_LISTED:
         numbers = " … ".join(map(_format_distance, (distances.min(), distances.max())))
@@ -76,7 +79,7 @@ def judge_distances(
     limit: float = DISTANCE_LIMIT,
     names: Sequence[str] = (),
 ) -> list[Reason]:
-    """Return a reason that names the members beyond the limit, if there are any.
+    """Return one reason that names the members whose ε exceeds `limit`, or an empty list.
 
     Args:
         distances: (K,) ε of each member; NaN if it is not known.
@@ -97,6 +100,7 @@ def judge_distances(
 
 
 def _format_distance(distance: float) -> str:
+    """Format a distance ε with two decimals, or with one significant digit if it is below 0.01."""
     return f"{distance:.1g}" if 0 < distance < 0.01 else f"{distance:.2f}"
 
 
@@ -132,7 +136,9 @@ def thermal_share(values: Array, run: CommitteeRun) -> float:
 
 
 def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None = None) -> float:
-    """Return 1.5 N of the harmonic crystal that stands for this system; 0 if it is not uniform.
+    """Return 1.5 N for the harmonic crystal of N atoms that fluctuates as this system does.
+
+    The result is 0 if the system is no uniform bulk phase, or if runs of several states are pooled.
 
     The result serves `estimate_second_orders`. Sums over many independent atoms are Gaussian,
     unlike energies that a defect or two phases dominate. Atoms that fluctuate together, as they do
@@ -159,7 +165,10 @@ def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None 
 
 
 def select_heaviest_run(run: CommitteeRun) -> slice:
-    """Return the frames of the pooled run with the most weight; all frames if of one state."""
+    """Return the slice of frames of the pooled run that has the largest total weight.
+
+    If all runs sampled the same state, the slice covers all frames.
+    """
     if run.weights.one_state:
         return slice(0, run.n_frames)
     ends = np.cumsum([0, *run.weights.lengths])
@@ -168,7 +177,11 @@ def select_heaviest_run(run: CommitteeRun) -> slice:
 
 
 def has_gaussian_energies(run: CommitteeRun) -> bool:
-    """Return whether the energy and every member's h are Gaussian, in the run with most weight."""
+    """Return whether the driving energy and each member's difference from it are Gaussian.
+
+    Of pooled states, only the run with most weight is tested. A series whose standard deviation is
+    at most kT passes without a test.
+    """
     rows = select_heaviest_run(run)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
     series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
@@ -179,7 +192,10 @@ def has_gaussian_energies(run: CommitteeRun) -> bool:
 
 
 def _is_gaussian(scaled: Array) -> bool:
-    """True if no column (n, m), of mean 0 and variance 1, has a clear skewness or kurtosis."""
+    """Return whether no column of `scaled` (n, m) has a significant skewness or excess kurtosis.
+
+    Each column is a time series that was scaled to the mean 0 and the variance 1.
+    """
     error2 = np.maximum(variance_of_mean(scaled), 1 / len(scaled))
     skewness = (scaled**3).mean(axis=0)
     kurtosis = (scaled**4).mean(axis=0) - 3

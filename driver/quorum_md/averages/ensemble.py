@@ -195,7 +195,15 @@ def known_weights(values: Array, lengths: Sequence[int] | None = None) -> FrameW
 
 
 def _of_one_state(exponent: Array, lengths: Sequence[int] | None) -> FrameWeights:
-    """Return the weights e^exponent of frames that were all sampled in one state."""
+    """Return weights proportional to e^exponent for frames that were all sampled in one state.
+
+    Args:
+        exponent: (n,) logarithm of the weight of each frame.
+        lengths: number of frames in each run; None for a single run.
+
+    Raises:
+        QuorumError: the lengths do not sum to n, or a run has fewer than two frames.
+    """
     weights = known_weights(np.exp(exponent - exponent.max(initial=-np.inf)), lengths)
     if sum(weights.lengths) != len(exponent) or min(weights.lengths) < 2:
         raise QuorumError(

@@ -45,7 +45,11 @@ def transient(series: ArrayLike) -> int:
 
 
 def _different_start(series: Array, most: int) -> int:
-    """Return the length, up to `most`, of a start that differs from the rest; 0 if none does."""
+    """Return how many values at the start of a series (n,) are not yet in equilibrium.
+
+    This is one pass of the search in `transient`. The result is at most `most`, and 0 if no start
+    has a mean more than four standard errors from that of the rest.
+    """
     remaining = len(series) - np.arange(most + 1)  # frames after each cut
     reverse = (series - series.mean())[::-1]
     sums = np.cumsum(reverse)[remaining - 1]
@@ -59,7 +63,7 @@ def _different_start(series: Array, most: int) -> int:
     sums = np.cumsum(np.append(0.0, rest - rest.mean()))
 
     def difference(length: int) -> float:
-        """Standard errors between the mean over the first `length` frames and that of the rest."""
+        """Return by how many standard errors the first `length` frames differ from the rest."""
         # variance of such means as measured, and at least what the error of the rest implies
         scatter = float(np.mean((sums[length:] - sums[:-length]) ** 2)) / length**2
         scatter = max(scatter, min(variance, error2 * len(rest) / length))
@@ -143,6 +147,10 @@ def _measure_early_scatter(residuals: Array, shape: Array) -> Array:
 
     The ratio is at least 1. The fit of a drift rests on the start, where a few large values may
     also raise the scatter.
+
+    Args:
+        residuals: (B, m) blocks of a run minus the fitted relaxation, for m components.
+        shape: (B,) that relaxation minus its mean; its square weights the blocks.
     """
     scatter = np.maximum(np.mean(residuals**2, axis=0), 1e-300)
     return np.asarray(np.maximum(np.average(residuals**2, axis=0, weights=shape**2) / scatter, 1))

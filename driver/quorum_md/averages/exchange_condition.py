@@ -44,6 +44,7 @@ class CellMotion:
     is_additive: bool = False  # coupled edges change by a common length instead
 
     def __str__(self) -> str:
+        """Describe the motion for a message, as in "x y z free, with xy coupled"."""
         free = " ".join(x for x in (*EDGES, *TILTS) if x in self.free) or "nothing"
         coupling = f", with {self.coupled} coupled" if self.coupled else ""
         return f"{free} free{coupling}{', at one volume' if self.keeps_volume else ''}"
@@ -139,7 +140,15 @@ def _compare(
     charges_stay: bool,
     is_arranged_alike: bool,
 ) -> Iterator[_Difference]:
-    """Yield differences. Only the first is valid, as each test relies on those before it."""
+    """Yield the differences between two systems that no step or move can remove.
+
+    Only the first one is valid, as each test relies on those before it.
+
+    Args:
+        swaps: the swap moves of all states.
+        charges_stay: the engine keeps the charges with their state, so they are not compared.
+        is_arranged_alike: skip the comparison of which mobile atom sits on which site.
+    """
     both = first, other
     if counts := _compare_counts(*(x.species for x in both)):
         yield _Difference(f"their composition ({counts})")
@@ -233,7 +242,13 @@ def list_cell_constants(
 def _compare_fixed_atoms(
     first: LoadedSystem, other: LoadedSystem, kinds: Sequence[Names], swaps: Sequence[Swaps]
 ) -> Iterator[_Difference]:
-    """Yield the differences in which atoms are fixed, in their positions and in their kinds."""
+    """Yield the differences in which atoms are fixed, in their positions and in their kinds.
+
+    Args:
+        kinds: for each of the two systems, (N,) names of its atoms, made of species, mass and, if
+            it is compared, charge.
+        swaps: the swap moves of all states. Atoms that these can exchange count as alike.
+    """
     if not np.array_equal(first.held, other.held):
         yield _Difference("the choice of fixed atoms")
     # a barostat keeps either the fractions of a fixed atom or its position
@@ -272,7 +287,11 @@ def group_swapping(species: Names, swaps: Sequence[Swaps]) -> NDArray[np.intp]:
 
 
 def _label_atoms(system: LoadedSystem, kinds: Names, swaps: Sequence[Swaps]) -> NDArray[Any]:
-    """Label each atom (N,) by its kind or, if it swaps, by the composition of its group."""
+    """Return labels (N,) that are equal for atoms that are alike or that swaps can exchange.
+
+    An atom that does not swap keeps its name from `kinds` (N,), such as "Cu with 63.546 Da". One
+    that swaps is labelled with the composition of its group from `group_swapping`.
+    """
     groups = group_swapping(system.species, swaps)
     labels = kinds.astype(object)
     for group in np.unique(groups[groups >= 0]):
@@ -285,7 +304,8 @@ def _differ_in_arrangement(
 ) -> bool:
     """Return whether two structures have the same sites, but other atoms on them.
 
-    Structures without common sites are melts, whose atoms change places, or different phases.
+    The result is False for structures without common sites: they are melts, whose atoms change
+    places, or different phases. `kinds` and `swaps` are as in `_compare_fixed_atoms`.
     """
     labels = [_label_atoms(x, y, swaps) for x, y in zip((first, other), kinds, strict=True)]
     if len({*labels[0], *labels[1]}) < 2:
@@ -295,6 +315,7 @@ def _differ_in_arrangement(
     lengths_A = np.linalg.norm(first.cell_A, axis=0)
 
     def place(fractions: Array) -> Any:
+        """Wrap fractional coordinates into a rectangular box with the cell's edge lengths, in Å."""
         return (fractions % 1.0 * lengths_A) % lengths_A  # a tiny negative number rounds up
 
     sites = KDTree(place(first.fractions), boxsize=lengths_A)

@@ -90,6 +90,7 @@ def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
     size = max(256, min(CHUNK_FRAMES, _CHUNK // max(n_components, run.n_members)))
 
     def frames(rows: FrameRows) -> Chunk:
+        """Return the weights, h, shifted observable and MBAR weights of the frames `rows`."""
         return weights.values[rows], run.reduced(rows), values[rows] - origin, weights.states[rows]
 
     sums = Summation(frames, size, blocks, direct)
@@ -131,9 +132,17 @@ def estimate(
 
 
 def _sort_by_joint_order(*orders: Array) -> list[Array]:
-    """Sort terms by their order in both h and the difference of a member's own observable.
+    """Regroup the terms of a cumulant expansion for an observable that differs between members.
 
-    The arguments are the orders in h alone, (…, 2m): for the own observable, then for the mean one.
+    The difference between a member's own observable and the mean one counts as one order, like h.
+    Its part of each term therefore moves to the next order.
+
+    Args:
+        orders: the first, second, … order in h alone, each (…, 2m): m components for the member's
+            own observable, then m for the mean one.
+
+    Returns:
+        The regrouped terms (…, 2m), whose two halves are equal.
     """
     carried = np.zeros(1)
     terms = []
@@ -180,9 +189,10 @@ def evaluate(
     third = -scale * ah3 / 6 + third_order
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
-        """Return what each block contributes to five estimates.
+        """Return what each block of `length` frames, with the sums `s`, adds to five estimates.
 
-        These are `values`, the differences between members, `second`, `third` and ⟨a⟩.
+        These are the averages under all potentials, the differences between members, the second
+        order, the third order, and the average under the driving potential.
         """
         unit = 1 / (mean_w * length)
         s = s.about(mean_a, mean_h)
@@ -274,6 +284,7 @@ def _error_of_reference(moments: Moments) -> Variance:
     mean_w = total.w[0] / moments.n_frames
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
+        """Return what each block of `length` frames, with the sums `s`, adds to the average."""
         return ((s.a[:, 1] - mean * s.w[:, None]) / (mean_w * length),)
 
     return squared_errors(moments, influence)[0]
@@ -310,9 +321,16 @@ def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
 
 
 def _measure_stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
-    """Return `trend` and `heaviest` of `MemberAverages`.
+    """Measure the drift of an average, and find the block of frames that dominates its errors.
 
     The replicas of an exchange are taken to drift together.
+
+    Args:
+        mean_a: (m,) average of the observable, minus the origin of `moments`.
+        mean_h: (K,) average of h = (V − V_ref)/kT of each member.
+
+    Returns:
+        The fields `trend` and `heaviest` of `MemberAverages`, by name.
     """
     of_mean, of_members, in_time = list[Array](), list[Array](), list[Array]()
     whole_weight = moments.total.w[0]  # not 1 for a run that is still going on
@@ -334,11 +352,19 @@ def _measure_stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dic
 
 
 def _measure_disagreement(moments: Moments, mean: Array, mean_w: float) -> Array:
-    """Return χ² per degree of freedom (m,) between the averages of pooled runs of one state."""
+    """Return χ² per degree of freedom (m,) between the averages of pooled runs of one state.
+
+    It is 0 for a single run, and for runs that MBAR pools.
+
+    Args:
+        mean: (m,) average over all runs, minus the origin of `moments`.
+        mean_w: mean weight of a frame.
+    """
     if len(moments.series) < 2 or moments.by_state is not None:
         return np.zeros(len(mean))
 
     def contribution(sums: Sums, length: int) -> Array:
+        """Return the weighted deviation from the pooled mean, for blocks of `length` frames."""
         return (sums.a[:, 1] - mean * sums.w[:, None]) / (mean_w * length)
 
     between, within = np.zeros(len(mean)), np.zeros(len(mean))

@@ -51,6 +51,7 @@ def explain(
     n, K = result.n_frames, result.n_members
 
     def size(value: float) -> str:
+        """Format an error with three significant digits and the unit."""
         return f"{_number(value)} {unit}".rstrip()
 
     curve = np.ndim(result.mean) > 0
@@ -97,7 +98,15 @@ def explain(
 
 
 def _describe_method(result: Reweighted, reference: str) -> tuple[str, str]:
-    """Return words on where the members' averages are from, and a paragraph on its limits."""
+    """Describe how the members' averages were found, for the text of `explain`.
+
+    Args:
+        reference: the potential that drove the run, as in `explain`.
+
+    Returns:
+        A phrase such as "from a run driven by member 0, by direct reweighting", and a paragraph on
+        the limits of that method.
+    """
     if len(result.own_runs) == result.n_members:
         return (
             "from runs of their own",
@@ -156,6 +165,7 @@ def _second_to_first(result: Reweighted) -> float:
     """Return the ratio of second to first order, over all components of an observable.
 
     A component counts by its spread over the members, since ratios of tiny changes mean nothing.
+    The result is 0 if the members do not differ.
     """
     changes = np.asarray(result.model_error_uncorrected, dtype=float)
     second = _rms(np.asarray(result.second_to_first_order) * changes)
@@ -163,4 +173,5 @@ def _second_to_first(result: Reweighted) -> float:
 
 
 def _rms(values: object) -> float:
+    """Return the root mean square of a number or of all elements of an array."""
     return float(np.sqrt(np.mean(np.square(np.asarray(values, dtype=float)))))

@@ -50,6 +50,11 @@ class _Linearised:
     """A response to first order in the moments, for K members and, last, for their mean."""
 
     def __init__(self, response: Response, run: CommitteeRun, method: str) -> None:
+        """Evaluate the formula of a response, and its slopes, for each member and for their mean.
+
+        With the `method` "direct", this is done at each member's reweighted means and covariances.
+        Any other method takes them with the weights of the run.
+        """
         variables = response.variables
         if variables.shape[1] > 1:
             variables = np.concatenate([variables, variables.mean(axis=1, keepdims=True)], axis=1)
@@ -88,7 +93,10 @@ class _Linearised:
             self.curvature = self.third = np.zeros_like(self.curvature)
 
     def in_frames(self, components: slice = slice(None)) -> Array:
-        """Return values (n, K + 1, m) in each frame whose averages are the response."""
+        """Return values (n, K + 1, m) in each frame whose averages are the response.
+
+        `components` selects the m components from the flattened response; the default is all.
+        """
         columns = []
         for k, covariance in enumerate(self._covariances):
             deviations = self._variables[:, k] - self._means[k]
@@ -100,7 +108,14 @@ class _Linearised:
 def _in_frames(
     deviations: Array, covariance: Array, values: Array, by_mean: Array, by_covariance: Array
 ) -> Array:
-    """Return a linearised response (n, m), from the deviations (n, d) of its variables."""
+    """Return values (n, m) in each frame whose average is a linearised response of one potential.
+
+    Args:
+        deviations: (n, d) the fluctuating variables minus their means.
+        covariance: (d, d) covariance of the variables.
+        values: (m,) the response at these means and covariances.
+        by_mean, by_covariance: (m, d) and (m, d, d) its derivatives with respect to them.
+    """
     products = deviations[:, :, None] * deviations[:, None] - covariance
     slopes = by_covariance.reshape(len(by_covariance), -1)
     quadratic = products.reshape(len(products), -1) @ slopes.T
@@ -123,12 +138,24 @@ def values_of_one(response: Response, weights: Array) -> Array:
 
 
 def _slopes(response: Response, means: Array, covariances: Array) -> tuple[Array, Array]:
-    """Differentiate the formula by the means (R, m, d) and by the covariances (R, m, d, d)."""
+    """Differentiate the formula of a response by central differences, for R potentials.
+
+    Args:
+        means, covariances: (R, d) and (R, d, d) moments of the variables at which to do so.
+
+    Returns:
+        The derivatives of its m components with respect to the means (R, m, d) and to the
+        covariances (R, m, d, d).
+    """
     n_rows, size = means.shape
     widths = np.sqrt(np.einsum("rii->ri", covariances))
     widths = np.where(widths > 0, widths, 1.0)
 
     def difference(of_means: Any, of_covariances: Any) -> Array:
+        """Return half the change (R, m) of the formula between a step down and a step up.
+
+        The arguments are the steps in the means and in the covariances.
+        """
         up = response.formula(means + of_means, covariances + of_covariances)
         down = response.formula(means - of_means, covariances - of_covariances)
         return np.reshape(up - down, (n_rows, -1)) / 2
@@ -185,6 +212,7 @@ def response_and_noise(
     heaviest = variables[:, select_heaviest_run(run)]
 
     def average(method: str) -> Reweighted:
+        """Compute the result by one method, and store the noise between its members in `noises`."""
         averages, least, shape = _averages(response, run, overlaps, method, order)
         if run.is_linear and (method, order) == ("cumulant", 1):
             averages = _to_first_order(averages, response, run, overlaps)
@@ -202,7 +230,12 @@ def response_and_noise(
 def _averages(
     response: Response, run: CommitteeRun, overlaps: Overlap, method: str, order: int
 ) -> tuple[MemberAverages, Array, tuple[int, ...]]:
-    """Return a response under all members, lower limits of its squared errors, and its shape."""
+    """Average a linearised response under all members; `method`, `order` are as in `evaluate`.
+
+    Returns:
+        The averages of its m flattened components, the lower limits (m,) that the weights of the
+        frames set to their squared errors, and the shape of the response.
+    """
     size = max(1, _CHUNK // (run.n_frames * (run.n_members + 1)))
     linearised = _Linearised(response, run, method)
     parts = []
@@ -225,11 +258,17 @@ def _averages(
 def _to_first_order(
     averages: MemberAverages, response: Response, run: CommitteeRun, overlaps: Overlap
 ) -> MemberAverages:
-    """Count as second order what is not linear in the members' own variables, such as energies."""
+    """Return the `averages` of a response with only the part that is linear in the members.
+
+    This serves members that are a linear response and have their own variables, such as energies.
+    The linear part is found from members that are scaled towards their mean, and the rest is
+    counted as second order. If all members share the variables, `averages` is returned unchanged.
+    """
     if response.variables.shape[1] == 1:
         return averages
 
     def closer(values: Array) -> Array:
+        """Shrink the deviations of the members (axis 1) from their mean by `_CLOSER`."""
         mean = values.mean(axis=1, keepdims=True)
         return np.asarray(mean + _CLOSER * (values - mean))
 
@@ -249,9 +288,11 @@ def _to_first_order(
 
 
 def _least_squared_error(y: Array, run: CommitteeRun, overlap: Overlap) -> float:
-    """Return the squared error that weights imply for a mean of independent products y (n,).
+    """Return the least squared error that a weighted mean of `y` has with independent frames.
 
-    If energies are linear in ln w, their squares are quadratic in it: both terms are fitted.
+    `y` (n,) is a linearised response, made of products of fluctuations. If energies are linear in
+    the logarithm of the weights w, their squares are quadratic in it: both terms are fitted. The
+    result is 0 if all weights are equal.
     """
     w = run.weights.values
     if not np.ptp(w):
@@ -342,6 +383,7 @@ def pressure_slope(volumes_A3: Array, pressures_GPa: Array, power: int) -> Respo
     """
 
     def formula(means: Array, covariances: Array) -> Array:
+        """Return −⟨V⟩ cov(P, V)/var V to the given power, from the moments of (V, P)."""
         return np.asarray((-means[:, 0] * covariances[:, 0, 1] / covariances[:, 0, 0]) ** power)
 
     return Response(np.stack(np.broadcast_arrays(volumes_A3[:, None], pressures_GPa), -1), formula)
@@ -365,7 +407,10 @@ def thermal_expansion(
 
 
 def _enthalpies_eV(energies_eV: Array, volumes_A3: Array | None, pressure_bar: float) -> Array:
-    """Return the enthalpies (n, K) of the members, minus a constant."""
+    """Return the enthalpies (n, K) of the members, minus a constant.
+
+    `volumes_A3` (n,) is None at constant volume; no term PV is then added to the energies.
+    """
     work_eV = 0.0 if volumes_A3 is None else pressure_bar / EV_A3_BAR * volumes_A3[:, None]
     return np.asarray(energies_eV - energies_eV[0, 0] + work_eV)
 
@@ -418,6 +463,7 @@ def elastic_constants(boxes: Array, kT_eV: float, symmetry: str) -> Response:
     """
 
     def formula(means: Array, covariances: Array) -> Array:
+        """Return the elastic constants (R, m) in GPa, from the moments of the metric tensor."""
         strains, volumes_A3 = _strains(means, covariances)
         stiffness = np.linalg.inv(_symmetrise(strains, symmetry))
         return _constants(EV_A3_GPA * kT_eV / volumes_A3[:, None, None] * stiffness, symmetry)
@@ -435,6 +481,7 @@ def stress_on_strain(boxes: Array, pressures_GPa: Array, symmetry: str) -> Respo
     """
 
     def formula(means: Array, covariances: Array) -> Array:
+        """Return the elastic constants (R, m) in GPa, from the moments of metric and pressure."""
         strains, _ = _strains(means[:, :6], covariances[:, :6, :6])
         stresses = -covariances[:, 6:, :6] @ _to_strain(means[:, :6]).swapaxes(1, 2)
         slopes = _symmetrise(stresses, symmetry) @ np.linalg.inv(_symmetrise(strains, symmetry))
@@ -444,7 +491,11 @@ def stress_on_strain(boxes: Array, pressures_GPa: Array, symmetry: str) -> Respo
 
 
 def _constants(matrices: Array, symmetry: str) -> Array:
-    """Return the independent constants (R, m), in Voigt's notation, of matrices (R, 6, 6)."""
+    """Pick the independent elastic constants (R, m) of a symmetry from stiffness matrices.
+
+    The matrices (R, 6, 6) are in Mandel's notation. The constants are in Voigt's, in the order of
+    `names_of`.
+    """
     rows, columns = np.array([[int(k) - 1 for k in name[1:]] for name in names_of(symmetry)]).T
     return np.asarray((matrices / np.outer(_MANDEL, _MANDEL))[:, rows, columns])
 
@@ -456,6 +507,7 @@ def asymmetry(boxes: Array, symmetry: str) -> Response:
     """
 
     def formula(means: Array, covariances: Array) -> Array:
+        """Return the 21 relative deviations of the strain covariance from its symmetrised form."""
         strains, _ = _strains(means, covariances)
         inverse = np.linalg.inv(np.linalg.cholesky(_symmetrise(strains, symmetry)))
         deviations = inverse @ strains @ inverse.swapaxes(1, 2) - np.eye(6)
@@ -465,29 +517,43 @@ def asymmetry(boxes: Array, symmetry: str) -> Response:
 
 
 def _strains(means: Array, covariances: Array) -> tuple[Array, Array]:
-    """Return covariances (R, 6, 6) of the strain and volumes (R,), from moments of `metrics_of`."""
+    """Convert the means (R, 6) and covariances (R, 6, 6) of the box's metric tensor to strains.
+
+    Returns:
+        The covariances (R, 6, 6) of the Lagrangian strain against the mean box, in Mandel's
+        notation, and the volumes (R,) of that box in Å³.
+    """
     to_strain = _to_strain(means)
     volumes_A3 = np.sqrt(np.linalg.det(_tensor(means)))
     return to_strain @ covariances @ to_strain.swapaxes(1, 2), volumes_A3
 
 
 def _to_strain(means: Array) -> Array:
-    """Return the map (R, 6, 6) from a change of `metrics_of` to the strain, at the means (R, 6)."""
+    """Return the matrices (R, 6, 6) that turn a change of the metric tensor into a strain.
+
+    `means` (R, 6) are the metric tensors of the unstrained boxes. All is in Mandel's notation.
+    """
     return _acting(np.linalg.inv(np.linalg.cholesky(_tensor(means)))) / 2
 
 
 def _vector(tensors: Array) -> Array:
+    """Convert symmetric tensors (…, 3, 3) to vectors (…, 6) in Mandel's notation."""
     return np.asarray(tensors[..., _ROWS, _COLUMNS] * _MANDEL)
 
 
 def _tensor(vectors: Array) -> Array:
+    """Convert vectors (…, 6) in Mandel's notation to symmetric tensors (…, 3, 3)."""
     tensors = np.empty((*vectors.shape[:-1], 3, 3))
     tensors[..., _ROWS, _COLUMNS] = tensors[..., _COLUMNS, _ROWS] = vectors / _MANDEL
     return tensors
 
 
 def _acting(matrices: Array) -> Array:
-    """Return the map (…, 6, 6) T -> M T Mᵀ of symmetric tensors, for matrices M (…, 3, 3)."""
+    """Return the matrices (…, 6, 6) that turn a symmetric tensor T into M T Mᵀ.
+
+    `matrices` (…, 3, 3) are the M, such as rotations. The result acts on T as a vector in Mandel's
+    notation.
+    """
     matrices = matrices[..., None, :, :]
     return _vector(matrices @ _tensor(np.eye(6)) @ matrices.swapaxes(-1, -2)).swapaxes(-1, -2)
 

@@ -95,7 +95,11 @@ def join_distances(parts: Sequence[FreeEnergies]) -> dict[str, Any]:
 
 
 def judge_far_members(parts: Sequence[FreeEnergies]) -> list[Reason]:
-    """Return one reason that names the members that are too far away in any of several runs."""
+    """Return one reason that names the members that are too far away in any of several runs.
+
+    Only runs to which the limit of the distance ε applies count. The list is empty if no member
+    exceeds it.
+    """
     limited = [part.distances for part in parts if part.has_limit and part.distances is not None]
     if not limited:
         return []
@@ -143,6 +147,10 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
         check_same_committee(origins[0], origin, (sizes[0], sizes[0]))
 
     def hypot(errors: str) -> Array:
+        """Add in squares the errors (K,) of all parts, each times its factor.
+
+        `errors` is the name of the field of `FreeEnergies` that holds them.
+        """
         squares = [(factor * getattr(part, errors)) ** 2 for part, factor in parts]
         return np.sqrt(np.sum(squares, axis=0))
 
@@ -234,6 +242,10 @@ def free_energies(
         values = values + 0.5 * total.unbias * run.weights.values @ (h - h[:, -1:]) ** 2
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
+        """Return what each block of `length` frames, with the sums `s`, adds to three estimates.
+
+        These are the members' free energies, their deviations from their mean, and ⟨h⟩, all in kT.
+        """
         unit = n_frames / (total.w[0] * length)
         linear = of_values = unit * s.h[:, 1]
         if method == "direct":
@@ -286,12 +298,14 @@ def free_energies(
 
 
 def _largest_omitted_order(run: CommitteeRun, order: int, v: Array, independent: float) -> Order:
-    """Return the larger of the first two terms that an expansion omits, rms over the members.
+    """Return the larger of the first two terms that the expansion of the free energies omits.
 
     The terms from the second order on are −v/2 with v = ⟨h²⟩, ⟨h³⟩/6 and −(⟨h⁴⟩ − 3v²)/24. Two are
-    compared, as odd ones vanish for a symmetric h.
+    compared, as odd ones vanish for a symmetric h. Sizes are in kT, as root mean squares over the
+    members. A term within twice its noise counts as 0 in the comparison.
 
     Args:
+        order: the last order that the expansion keeps, 1 or 2.
         v: (K,) variance of h of each member.
         independent: number of independent frames.
     """

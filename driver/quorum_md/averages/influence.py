@@ -69,9 +69,14 @@ def squared_errors(moments: Moments, influence: Influence) -> list[Variance]:
 def _squared_errors_of_one_state(
     runs: Sequence[SeriesSums], influence: Influence, n_frames: int
 ) -> list[Variance]:
-    """Return the contribution of runs of one state to the squared errors.
+    """Return what independent runs of one state add to the squared error of each estimate.
 
     They are treated as series with one spectrum; zeros fill up the shorter ones.
+
+    Args:
+        runs: block sums of the runs, all with the same block length.
+        influence: as in `squared_errors`.
+        n_frames: number of frames in the whole average, also those of other series.
     """
     length = runs[0].length
     n_blocks = [len(run.blocks) for run in runs]
@@ -121,6 +126,8 @@ def _add_mbar_noise(moments: Moments, influence: Influence) -> Influence:
     The reduced free energies f of the pooled states k solve Σ_n W_nk = 1. Noise in these sums moves
     f by −P Σ_n W_n, with P = `FrameWeights.response`. A change δf changes the logarithm of the
     weight of frame n by −Σ_k N_k W_nk δf_k.
+
+    Without MBAR weights, `influence` is returned unchanged.
     """
     if moments.weights is None or moments.by_state is None:
         return influence
@@ -130,6 +137,7 @@ def _add_mbar_noise(moments: Moments, influence: Influence) -> Influence:
     slopes = [np.tensordot(noise, estimate, axes=1) for estimate in by_state]
 
     def whole(sums: Sums, length: int) -> tuple[Array, ...]:
+        """Return what each block contributes, both directly and through the MBAR weights."""
         states = sums.states * (n_frames / length)
         through = (np.tensordot(states, slope, axes=1) for slope in slopes)
         return tuple(a + b for a, b in zip(influence(sums, length), through, strict=True))

@@ -108,6 +108,7 @@ class Exchange(Counts):
     _counted = ("number", "permutation", "proposed", "accepted", "probability")
 
     def __post_init__(self) -> None:
+        """Check the settings, put replica k into state k, and set all counters to 0."""
         at_least("states to exchange", self.n, 1)
         one_of("scheme", self.scheme, SCHEMES)
         check_size(self.n, self.scheme, self.per_attempt)
@@ -177,7 +178,11 @@ class Exchange(Counts):
         return result
 
     def _rounds(self) -> Iterator[tuple[Integers, Integers, Array]]:
-        """Yield the lower states, upper states and random numbers of the pairs of each round."""
+        """Yield, for each round of the next attempt, the pairs of states that may exchange.
+
+        A round is three arrays: the lower state of each pair, its upper state, and the uniform
+        random number for its Metropolis test.
+        """
         if self.scheme in ("neighbors", "random_neighbors"):
             for index, row in enumerate(self._uniforms(self.per_attempt)):
                 parity = (self.number * self.per_attempt + index) % 2
@@ -252,6 +257,7 @@ class Mixing(Counts):
     )
 
     def __init__(self, n: int, lag: int = 2) -> None:
+        """Start counting for `n` states, with transitions taken over `lag` attempts."""
         self.lag, self.attempts = lag, -1  # the first permutation is not an attempt
         self.transitions = np.zeros((n, n), dtype=np.int64)
         self.round_trips, self.from_top, self.from_bottom = np.zeros((3, n), dtype=np.int64)
@@ -468,7 +474,15 @@ def plan_from_acceptance(
 
 
 def _from_lengths(kelvin: Array, lengths: Array, n: int | None, acceptance: float) -> Plan:
-    """Plan temperatures at equal distances, from the lengths ℓ between given temperatures."""
+    """Plan a ladder of temperatures whose neighbours are equally far apart in the length ℓ.
+
+    ℓ = ½ ∫ √(C/k) d ln T, with the heat capacity C. A pair has the acceptance erfc ℓ.
+
+    Args:
+        kelvin: (S,) rising temperatures; the first and the last are the ends of the ladder.
+        lengths: (S − 1,) ℓ between successive ones of them.
+        n: number of replicas. None: as few as give the `acceptance`, which is otherwise unused.
+    """
     log_T = np.log(kelvin)
     total = np.cumsum([0.0, *lengths])
     if n is None:

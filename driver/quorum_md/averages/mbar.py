@@ -77,10 +77,12 @@ def _improve(densities: Array, counts: Array) -> tuple[Array, bool]:
     """
 
     def sum_weights(change: Array) -> Array:
+        """Return the sum (S,) of each state's weights after a `change` of the free energies."""
         factors = np.exp(change)
         return np.asarray(factors * (densities @ (1 / ((counts * factors) @ densities))))
 
     def measure_miss(sums: Array) -> float:
+        """Return Σ |ln sums|, which is 0 when the weights of every state sum to 1."""
         return float(np.abs(np.log(sums)).sum())
 
     change = np.zeros(len(counts))

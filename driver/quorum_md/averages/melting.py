@@ -69,11 +69,12 @@ class Curve:
     """
 
     def __init__(self, T: Array, mu: Array, variance: Array, degree: int, fusion: Array) -> None:
-        """Fit the polynomial.
+        """Fit the polynomial to chemical potentials and enthalpies of fusion.
 
         Args:
             T: (n_T,) temperatures in K.
             mu, variance: (n_T,) Δμ per atom in eV, and its squared errors.
+            degree: degree of the polynomial, 1 or 2.
             fusion: (n_h, 3) temperature in K, enthalpy of fusion per atom in eV, and its error.
         """
         self.center = float(T.mean())
@@ -344,7 +345,17 @@ def melting_point(
 def _fit_lines(
     T: Array, curve: Curve, shifts: Sequence[FreeEnergies], enthalpies: Sequence[Shifts]
 ) -> MemberLines | None:
-    """Return δμ(T) of members with known enthalpies; None unless their distance is judged."""
+    """Fit a straight line to each member's shift δμ(T), with the help of its enthalpy of fusion.
+
+    Args:
+        T: (n_T,) temperatures in K.
+        curve: Δμ(T) of the driving potential; the lines are given about its central temperature.
+        shifts, enthalpies: δμ and δh per atom of the members, at each temperature.
+
+    Returns:
+        The lines; None without enthalpies, or unless the members' distances ε are known and their
+        limit applies.
+    """
     joined = join_distances(shifts)
     if not (enthalpies and joined["has_limit"]):
         return None

@@ -71,6 +71,7 @@ class OverlapSums:
     """
 
     def __init__(self) -> None:
+        """Start with empty sums; the first frames that are added set the number of members."""
         self._top: Array = np.array(-np.inf)  # largest l = ln w − h
         self._origin: Array = np.empty(0)  # subtracted from l
         self._plain: Array = np.zeros((4, 1))  # Σ w, Σ w², Σ w h and Σ w h²
@@ -142,10 +143,12 @@ def _fit_distribution(sums: Array, origin: Array) -> tuple[Array, Array, Array]:
     this distribution. Without skewness it is a Gaussian.
 
     Args:
-        sums: (4, R) Σ √w lᵖ, p = 0 … 3, with l = ln w − origin.
+        sums: (4, R) Σ √w lᵖ, p = 0 … 3, with l = ln w − origin, for R sets of frame weights w.
+        origin: (R,) the constant that was subtracted from ln w.
 
     Returns:
-        `Overlap.expected`, and the shape k and the scale θ of the distributions, each (R,).
+        The effective samples (Σw)²/Σw² that the fit implies (`Overlap.expected`), and the shape k
+        and the scale θ of the distributions, each (R,).
     """
     zeroth, (mean, square, cube) = sums[0], sums[1:] / sums[0]
     variance = np.maximum(square - mean**2, 1e-12)
@@ -161,9 +164,10 @@ def _fit_distribution(sums: Array, origin: Array) -> tuple[Array, Array, Array]:
 
 
 def _tilted_moments(k: float, theta: float) -> tuple[Array, Array]:
-    """Return `Overlap.moments` of a Gamma distribution that was fitted with the weights √w.
+    """Return the moments ⟨xᵖ⟩, p = 1 … 4, of x = ln w − ⟨ln w⟩, with the weights w and with w².
 
-    A further weight wᵗ turns its scale θ into θ/(1 − tθ): t = ½ for w, t = 3/2 for w².
+    `k` and `theta` are the shape and the scale θ of the Gamma distribution that was fitted to ln w
+    with the weights √w. A further weight wᵗ turns θ into θ/(1 − tθ): t = ½ for w, t = 3/2 for w².
     """
     result = []
     mean = k * theta / (1 - 0.5 * theta)

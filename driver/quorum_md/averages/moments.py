@@ -36,11 +36,12 @@ class Sums:
     states: Array  # (B, S) Σ of the MBAR weights in S pooled states; S = 0 without MBAR
 
     def __len__(self) -> int:
+        """Return the number of blocks."""
         return len(self.h)
 
     @property
     def w(self) -> Array:
-        """(B,) Σ w."""
+        """(B,) the sum of the weights of the frames in each block."""
         return self.h[:, 0, 0]
 
     @property
@@ -58,6 +59,7 @@ class Sums:
         """
 
         def central(powers: Array, centre: Array) -> Array:
+            """Turn sums of xᵖ, with p = 0, 1, … along axis 1, into sums of (x − centre)ᵖ."""
             shifted = powers.copy()
             for p in range(1, powers.shape[1]):  # each round turns one more factor x into x − x₀
                 shifted[:, p:] -= centre * shifted[:, p - 1 : -1]
@@ -75,6 +77,7 @@ class Sums:
         """Join every `factor` blocks into one; `factor` must divide their number."""
 
         def joined(x: Array) -> Array:
+            """Add up every `factor` consecutive blocks of one array of sums."""
             return x.reshape(len(x) // factor, factor, *x.shape[1:]).sum(axis=1)
 
         return Sums(*(joined(getattr(self, sums.name)) for sums in fields(self)))
@@ -101,18 +104,19 @@ def block_sums(chunk: Chunk, length: int, direct: bool) -> Sums:
     )
 
     def times(factor: Array) -> Array:
-        """Σ of the observable times a factor (B, length, R), over the frames of each block."""
+        """Sum the observable times a factor (B, length, R) over the frames of each block."""
         if a.ndim == 3:
             return np.asarray(factor.transpose(0, 2, 1) @ a)
         return np.einsum("blr,blrm->brm", factor, a)
 
     def powers(factor: Array, x: Array, most: int) -> Iterator[Array]:
-        """factor · xᵖ for p = 0 … most."""
+        """Yield factor · xᵖ for p = 0 … most."""
         for _ in range(most + 1):
             yield factor
             factor = factor * x
 
     def stacked(parts: Iterable[Array]) -> Array:
+        """Broadcast the sums for successive powers to one shape, and stack them along axis 1."""
         return np.stack(np.broadcast_arrays(*parts), axis=1)
 
     of_h = list(powers(w, h, 3))
@@ -195,7 +199,7 @@ class Summation:
         return SeriesSums(concat_blocks(blocks), length, n_frames, total)
 
     def _over_places(self, places: NDArray[np.intp]) -> Sums:
-        """Sum over B blocks, given by the indices (B, length) of their frames; −1 for none.
+        """Sum over B blocks whose frames have the indices `places` (B, length); −1 is no frame.
 
         Only blocks with a frame are computed, since a replica seldom visits one of many states.
         """

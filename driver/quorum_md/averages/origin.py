@@ -90,5 +90,5 @@ def _digests(origin: Origin) -> set[str]:
 
 
 def _comparable(first: Origin, second: Origin) -> bool:
-    """True if both committees are known by their files, or both by their members."""
+    """Return whether both committees are known by their files, or both by their members' names."""
     return bool((first.models and second.models) or (first.potentials and second.potentials))

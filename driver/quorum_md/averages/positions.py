@@ -54,9 +54,10 @@ class Curve(Protocol):
 
 @cache
 def _stencil(order: int) -> Array:
-    """Return the factors on the values at `_NODES` that give a derivative in the middle.
+    """Return the finite-difference factors for the derivative of an `order` in mid-window.
 
-    The polynomial has two orders more, so that the skewness of a peak does not move it.
+    They apply to the values at `_NODES`, in a window of half width 1, and come from a fitted
+    polynomial. It has two orders more, so that the skewness of a peak does not move it.
     """
     from math import factorial
 
@@ -80,7 +81,10 @@ class Condition:
         return self.half_width * _NODES, _stencil(self.order) / self.half_width**self.order
 
     def at(self, curve: Curve, x: float, variant: Variant = MEAN) -> tuple[float, Array]:
-        """Return G at x, and what each frame (n,) contributes to its noise."""
+        """Return G at x, and what each frame (n,) contributes to its noise.
+
+        `variant` selects the potential: the mean of the committee, or one moved towards a member.
+        """
         value = -self.level
         influence = np.zeros(1)
         for distance, factor in zip(*self.terms(), strict=True):
@@ -111,6 +115,7 @@ class Table:
     """A curve on a fine grid, with its noise: all that the search for a root needs."""
 
     def __init__(self, curve: Curve) -> None:
+        """Evaluate the curve and its noise at eight points from each sampled state to the next."""
         from scipy.interpolate import CubicSpline
 
         self.curve, states = curve, curve.states
@@ -166,6 +171,11 @@ class Table:
         return self._roots(found)
 
     def _roots(self, found: list[tuple[float, Condition]]) -> list[Root]:
+        """Make a `Root` of each pair (position, condition) that the search on the grid has found.
+
+        Each gets the slope G′ of its condition and the ratio of |G′| to its error. The sampling
+        error of the position is left to `refined`.
+        """
         rows = np.zeros((len(found), len(self.x)))
         for row, (x, condition) in zip(rows, found, strict=True):
             distances, factors = condition.terms()
@@ -175,7 +185,10 @@ class Table:
 
 
 def _zeros(x: Array, y: Array, only_falling: bool = False) -> list[float]:
-    """Return the places where a broken line through points (n,) changes its sign."""
+    """Return the x at which y changes its sign, by linear interpolation between points (n,).
+
+    With `only_falling`, only changes from positive values count.
+    """
     is_above = y > 0
     changes = is_above[:-1] & ~is_above[1:] if only_falling else is_above[:-1] != is_above[1:]
     k = np.flatnonzero(changes)
@@ -183,7 +196,10 @@ def _zeros(x: Array, y: Array, only_falling: bool = False) -> list[float]:
 
 
 def refined(curve: Curve, root: Root) -> Root:
-    """Refine a root from a `Table` on the curve itself, and give it its sampling error."""
+    """Refine a root from a `Table` on the curve itself, and give it its sampling error.
+
+    If the slope there or its error is 0, the root is returned unrefined, with the resolution 0.
+    """
     condition, x = root.condition, root.x
     spacing = float(
         np.interp(x, curve.states[1:] - np.diff(curve.states) / 2, np.diff(curve.states))
@@ -226,6 +242,12 @@ def shifts_of(curve: Curve, root: Root, n_members: int, is_own: bool = False) ->
     middle, of_middle = condition.at(curve, root.x)
 
     def of_member(member: int) -> tuple[float, Array, float, Array]:
+        """Compute how one member shifts the root, by finite differences.
+
+        Returns:
+            The first order, what each frame (n,) adds to its noise, and the same two for the second
+            order.
+        """
         guess = middle - condition.at(curve, root.x, Variant(member, _SHARE, is_own))[0]
         (low, of_low), (high, of_high) = (
             condition.at(

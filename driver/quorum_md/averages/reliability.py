@@ -58,10 +58,11 @@ def same_composition(composition: ArrayLike) -> NDArray[np.int64]:
 
 
 def _likeliest_square(z: Array, freedoms: Iterable[float]) -> float:
-    """Return the likeliest c, if z (n,) are √c times numbers from Student's distribution.
+    """Fit c by maximum likelihood, if z (n,) are √c times numbers from Student's distribution.
 
-    The likeliest of some degrees of freedom is taken. The mean of z² would be a poor estimate:
-    below five degrees of freedom, it has no finite variance.
+    Each number of degrees of freedom in `freedoms` is tried, and the c of the likeliest is
+    returned. The mean of z² would be a poor estimate: below five degrees of freedom, it has no
+    finite variance.
     """
     best = (-np.inf, 0.0)
     squares = z**2
@@ -151,7 +152,11 @@ def alpha_error(alpha: float, member_energies_eV: Array, *, fitted: bool = False
 
 
 def _count_independent_errors(members: Array) -> float:
-    """Return the number m of independent errors in `alpha_error`, without chance correlations."""
+    """Estimate how many independent errors n structures hold, from the members' energies (n, K).
+
+    The result is n²/Σ ρ², between 1 and n. ρ is the correlation of the members' deviations between
+    two structures; the part that K members give by chance is taken out.
+    """
     n, k = members.shape
     deviations = members - members.mean(axis=1, keepdims=True)
     deviations /= np.maximum(np.linalg.norm(deviations, axis=1, keepdims=True), 1e-300)
@@ -382,7 +387,7 @@ def reliability(
     error = y - centre
 
     def group(name: str, z: Array) -> Group:
-        """Make a `Group` from z, actual over predicted errors."""
+        """Summarise one group of structures, from the ratios z of actual to predicted errors."""
         square = float(np.mean(z**2))
         low, high = np.quantile(mean_squares(len(z), freedom), _TAILS)
         variances = np.array([square * (1 - 2 / freedom), square / high, square / low])

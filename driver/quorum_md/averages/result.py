@@ -170,17 +170,21 @@ class Result(WithReasons):
         return draw_results([Point(self, kelvin)], "T / K" if kelvin else "", filename)
 
     def __init_subclass__(cls) -> None:
+        """Make a subclass keep the short `__repr__`, which `dataclass` would otherwise replace."""
         super().__init_subclass__()
         if "__repr__" not in vars(cls):  # a dataclass would list all its arrays
             cls.__repr__ = cls.__repr__  # type: ignore[method-assign]
 
     def __repr__(self) -> str:
+        """Return the name of the result and its text, in angle brackets."""
         return f"<{self.origin.name or type(self).__name__}: {self}>"
 
     def _repr_html_(self) -> str:
+        """Return the result as an HTML table, which a notebook displays."""
         return format_result_html(self)
 
     def __str__(self) -> str:
+        """Return the value with both errors, or the size of an array, and then the verdict."""
         if np.ndim(self.mean):
             unit = f" in {self.unit}" if self.unit else ""
             return f"{np.size(self.mean)} numbers{unit}, {self.verdict}"
@@ -218,40 +222,52 @@ class Result(WithReasons):
         return self.apply(np.positive, unit)
 
     def __add__(self, other: Any) -> Result:
+        """Return `self + other`, member by member; different units raise `QuorumError`."""
         return _sum(operator.add, self, other)
 
     def __radd__(self, other: Any) -> Result:
+        """Return `other + self`, for a number or an array on the left."""
         return _sum(operator.add, other, self)
 
     def __sub__(self, other: Any) -> Result:
+        """Return `self - other`, member by member; different units raise `QuorumError`."""
         return _sum(operator.sub, self, other)
 
     def __rsub__(self, other: Any) -> Result:
+        """Return `other - self`, for a number or an array on the left."""
         return _sum(operator.sub, other, self)
 
     def __mul__(self, other: Any) -> Result:
+        """Return `self * other`, member by member, with the product of the units."""
         return _product(self, other, 1)
 
     def __rmul__(self, other: Any) -> Result:
+        """Return `other * self`, for a number or an array on the left."""
         return _product(other, self, 1)
 
     def __truediv__(self, other: Any) -> Result:
+        """Return `self / other`, member by member, with the quotient of the units."""
         return _product(self, other, -1)
 
     def __rtruediv__(self, other: Any) -> Result:
+        """Return `other / self`, for a number or an array on the left."""
         return _product(other, self, -1)
 
     def __pow__(self, other: Any) -> Result:
+        """Return `self ** other`; it has a unit only if the exponent is a plain number."""
         unit = unit_product((self.unit, other)) if isinstance(other, int | float) else ""
         return _applied(np.power, [self, other], unit)
 
     def __rpow__(self, other: Any) -> Result:
+        """Return `other ** self` without a unit, for a number or an array as the base."""
         return _applied(np.power, [other, self], "")
 
     def __neg__(self) -> Result:
+        """Return the result with the opposite sign."""
         return self.apply(np.negative, self.unit)
 
     def __abs__(self) -> Result:
+        """Return the absolute value of the mean and of each member, with errors."""
         return self.apply(np.abs, self.unit)
 
 
@@ -314,7 +330,13 @@ class _Combined(PlainResult):
 
 
 def _as_combined(result: Result) -> _Combined:
-    """Return a result with its terms. A directly measured result is its own only term."""
+    """Convert a result to the form that arithmetic needs, which tracks the measured results in it.
+
+    A directly measured result is its own only term. One that is already combined is returned as is.
+
+    Raises:
+        QuorumError: the observable has a committee of its own, whose members cannot be paired.
+    """
     if isinstance(result, _Combined):
         return result
     origin = result.origin
@@ -348,11 +370,15 @@ def notes_of(result: Result) -> list[str]:
 
 
 def _unit_of(operand: Any) -> str:
+    """Return the unit of a result, or "" for a plain number or array."""
     return operand.unit if isinstance(operand, Result) else ""
 
 
 def _sum(function: Callable[[Any, Any], Any], first: Any, second: Any) -> Result:
-    """Add or subtract two operands. An operand without a unit takes the unit of the other."""
+    """Add or subtract two operands, as `function` is `operator.add` or `operator.sub`.
+
+    An operand without a unit takes the unit of the other. Different units raise `QuorumError`.
+    """
     units = [_unit_of(first), _unit_of(second)]
     if all(units) and not same_unit(*units):
         names = [x.origin.name or "a term" for x in (first, second)]
@@ -364,13 +390,23 @@ def _sum(function: Callable[[Any, Any], Any], first: Any, second: Any) -> Result
 
 
 def _product(first: Any, second: Any, exponent: int) -> Result:
-    """Return a product (`exponent` 1) or a quotient (−1)."""
+    """Return `first` times `second` if `exponent` is 1, or their quotient if it is −1."""
     unit = unit_product((_unit_of(first), 1), (_unit_of(second), exponent))
     return _applied(np.multiply if exponent == 1 else np.divide, [first, second], unit)
 
 
 def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -> Result:
-    """Apply a function, which acts on each number alone, to results and plain numbers."""
+    """Apply an elementwise function to results and plain numbers, and propagate both errors.
+
+    Args:
+        operands: the arguments of `function`; at least one is a result.
+        unit: unit of the new result.
+
+    Raises:
+        TypeError: an operand is not a result, a number or an array.
+        QuorumError: the results have different committees or axes, or the function is not finite
+            for the mean, for a member, or within one sampling error.
+    """
     if not all(isinstance(x, Result | int | float | np.number | np.ndarray) for x in operands):
         kinds = " and ".join(type(x).__name__ for x in operands)
         raise TypeError(f"got {kinds}, expected results, numbers or arrays")
@@ -383,12 +419,17 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
     shape = np.broadcast_shapes(*map(np.shape, means))
 
     def of_members(x: Any) -> Any:
+        """Return the members of an operand, shaped to broadcast; plain numbers pass unchanged."""
         if not isinstance(x, _Combined):
             return x
         new_axes = [1] * (len(shape) - np.ndim(x.mean))
         return x.members.reshape(len(x.members), *new_axes, *np.shape(x.mean))
 
     def moved(key: Hashable, side: int) -> Array:
+        """Evaluate the function with the measured result `key` moved by one step of its error.
+
+        `side` is 0 for a step up, and 1 for a step down.
+        """
         own = [x.terms.get(key) if isinstance(x, _Combined) else None for x in operands]
         values = (
             mean if term is None else term[side] for term, mean in zip(own, means, strict=True)
@@ -414,7 +455,11 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
 
 
 def _common_origin(results: Sequence[_Combined], unit: str) -> Origin:
-    """Return the origin of a function of results; raise `QuorumError` if they do not match."""
+    """Merge the origins of the one or two operands of a formula, for a new result in `unit`.
+
+    Raises:
+        QuorumError: the operands have different committees, or are arrays with different axes.
+    """
     first = results[0]
     last = results[-1]
     check_same_committee(first.origin, last.origin, (first.committee_size, last.committee_size))
@@ -448,7 +493,16 @@ def _make_combined(
     origin: Origin,
     operands: Sequence[_Combined],
 ) -> _Combined:
-    """Give a function of results its errors and its verdict."""
+    """Build the result of a formula, with its propagated errors and its verdict.
+
+    It inherits the reasons of the operands. It gets a further one if the formula is far from linear
+    within the errors, or if operands without a committee are of different potentials.
+
+    Args:
+        mean, members: (…) and (K, …) the formula for the mean of the members, and for each member.
+        terms: how `mean` changes with each measured result that enters it.
+        operands: the results to which the formula was applied.
+    """
     sampling2, noise2 = np.zeros(mean.shape), np.zeros(mean.shape)
     groups = _group_by_shared_runs(
         [term for term in terms.values() if np.any(term.up != term.down)]
@@ -483,7 +537,7 @@ def _make_combined(
 
 
 def _group_by_shared_runs(terms: Sequence[_Term]) -> list[list[_Term]]:
-    """Sort terms into groups that have no run in common."""
+    """Group the terms that share a run, directly or through others; groups are independent."""
     groups: list[list[_Term]] = []
     for term in terms:
         joined: list[_Term] = []

@@ -51,6 +51,7 @@ def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[s
     decimals = min(max(decimals, 0), 12)
 
     def text(value: float) -> str:
+        """Format an error: "–" for NaN, and one significant digit if it would round to 0."""
         if math.isnan(value):
             return "–"  # unknown, which is not 0
         digits = f"{value:.{decimals}f}"

@@ -115,6 +115,7 @@ class Reweighted(Result):
     details: tuple[str, ...] = field(default=(), repr=False)  # notes that only --verbose prints
 
     def __post_init__(self) -> None:
+        """Finish as every result does, and list the notes meant for --verbose in `details`."""
         super().__post_init__()
         separate_details(self)
 
@@ -198,6 +199,11 @@ def reweight(
     relaxations = relaxations_of_runs(of_mean.reshape(len(values), -1), run)
 
     def average(method: str) -> Reweighted:
+        """Compute the result by one method, "direct" or "cumulant".
+
+        If the expansion of a bulk system is otherwise "ok" and the members' mean did not drive the
+        run, the reweighting to that mean is judged too.
+        """
         if committee == "independent":
             return _average_independent_committee(values, run, overlaps, method, order, relaxations)
         result = estimate(
@@ -261,7 +267,11 @@ def is_spread_static(result: Reweighted) -> bool:
 
 
 def _follows_member_energies(values: Array, run: CommitteeRun) -> bool:
-    """Return whether the members' observables (n, K + 1, m) differ as their energies do."""
+    """Return whether the members' observables (n, K + 1, m) differ as their energies do.
+
+    This recognises energies and enthalpies: the deviations of the members from their mean must have
+    a correlation above 0.999 with those of their energies.
+    """
     rows = slice(None, None, block_length(run.n_frames))
     own, h = (x[:, :-1] - x[:, -1:] for x in (values[rows], run.reduced(rows)[..., None]))
     own, h = ((x - x.mean(axis=0)).reshape(-1, x.shape[-1]) for x in (own, h))
@@ -376,6 +386,7 @@ def summarise(
     verdict, reasons = judge(evidence)
 
     def shaped(values: Array) -> Any:
+        """Give the last axis (m,) the shape of the observable in a frame."""
         return values.reshape((*values.shape[:-1], *shape))[()]  # a plain number without axes
 
     return Reweighted(
@@ -404,9 +415,18 @@ def summarise(
 
 
 def _estimate_drift(trend: Array, n_independent: float) -> tuple[float, float]:
-    """Return what a drift adds to the squared sampling error, and `Evidence.drift`.
+    """Estimate how a drift from the start to the end of the runs affects an average.
 
-    `trend` is that of `MemberAverages`. The many points of a curve do not drift together by chance.
+    A drift that may be due to chance widens the error of a single number. That of a curve is not
+    widened, as its many points do not drift together by chance.
+
+    Args:
+        trend: (2, m) squared change of each component, and the squared error of this change.
+        n_independent: number of independent frames.
+
+    Returns:
+        The term to add to the squared sampling error, and the drift in standard errors that the
+        verdict is to use.
     """
     change2, error2 = trend.sum(axis=1)
     drift = float(np.sqrt(_ratio(change2, error2)))
@@ -427,9 +447,10 @@ def _select_judged(overlap: Overlap, method: str) -> NDArray[np.bool_]:
 
 
 def _has_only_constant_gaps(result: MemberAverages, overlap: Overlap) -> bool:
-    """True if the members differ by constants, and the observable is not a constant itself.
+    """Return whether the members' energies differ only by constants, which hides the model error.
 
-    Members with their own values of the observable, such as energies, have a model error by these.
+    It is False if the observable is a constant itself. It is also False if the members' own values
+    of the observable, such as energies, differ: they give a model error.
     """
     if overlap.sigma_gap > overlap.rounding:
         return False
@@ -439,7 +460,16 @@ def _has_only_constant_gaps(result: MemberAverages, overlap: Overlap) -> bool:
 
 
 def _heaviest(shares: Array, weights: Array) -> Heaviest:
-    """Average the heaviest frame's share over the components, weighted by squared errors (m,)."""
+    """Summarise, over m components, the block of frames that dominates a sum of squares.
+
+    Args:
+        shares: (2, m) that block's part of the sum, and its place in the run from 0 to 1.
+        weights: (m,) squared errors of the components.
+
+    Returns:
+        The weighted mean of the parts, and the place for the component with the largest weight.
+        Both are 0 if `shares` is empty or all weights are 0.
+    """
     share, place = shares
     total = float(weights.sum())
     if not total or not len(share):
@@ -463,6 +493,11 @@ def _allow_for_rare_frames(
 
     Rare frames with large weights decide about an average and its error. Without them, the mean of
     a run is too close to that of the sampled state, and its error is too small.
+    With equal weights, `result` is returned unchanged.
+
+    Args:
+        least_error2: a further lower limit (m,) of the squared error that independent frames would
+            have; None if none is known.
     """
     if overlap.frames > 0.999 * overlap.expected[-1] and abs(overlap.drift) < 1e-6:
         return result  # equal weights
@@ -493,6 +528,11 @@ def _average_independent_committee(
     It is taken over all pairs of members, as in doi:10.1063/5.0036522, equations 26–28. The
     variances there are smaller by a factor of 1 − 1/K for each committee, which treats the pairs
     as independent.
+
+    Args:
+        values: (n, K_a, …) the observable in each frame, from each of its K_a ≥ 2 members.
+        method, order: as in `evaluate`.
+        relaxations: number of slow relaxation times in the runs, for the verdict.
     """
     n_frames, n_a, *shape = values.shape
     n_V = run.n_members
@@ -501,6 +541,7 @@ def _average_independent_committee(
         raise QuorumError("observable: got 1 member, expected at least 2; leave out committee=")
 
     def averages(part: Array) -> MemberAverages:
+        """Average an array (n, …), flattened, under every member of the potential's committee."""
         return estimate(part.reshape(n_frames, -1), run, method=method, order=order)
 
     mean = values.mean(axis=1)
@@ -520,6 +561,7 @@ def _average_independent_committee(
     whole_a[whole_a < (1e-12 * np.abs(every.reference).max()) ** 2] = 0.0  # rounding
 
     def combine(error_a: Array, error_V: Array) -> Any:
+        """Return the root of the sum of two variances, one from each committee."""
         return np.sqrt(error_a + error_V).reshape(shape)[()]
 
     model_V = without_noise(whole_V, noise_V, n_V) if n_V > 1 else whole_V
@@ -567,6 +609,7 @@ def function_of_average(
     """
 
     def f(average: Array) -> Array:
+        """Call the user's function; raise `QuorumError` if it fails or is not finite."""
         try:
             value = function(average)
         except Exception as error:

@@ -75,6 +75,10 @@ def _estimate_skewness(scaled: Array, n_independent: float, heat_kB: float) -> f
 
     A harmonic energy with the heat capacity C has the skewness 2/√C. A smaller measured skewness is
     raised towards this value, by no more than sampling noise could have hidden.
+
+    Args:
+        n_independent: number of independent frames.
+        heat_kB: C in k_B; infinite if the variable is no energy, so that nothing is raised.
     """
     skewness = abs(float(np.mean(scaled**3)))
     most_hidden = _HIDDEN_SKEWNESS / n_independent**0.5

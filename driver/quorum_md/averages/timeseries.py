@@ -56,7 +56,7 @@ class Variance:
     error_variance: Array  # (…) `slow`² over the number of these relaxations that the series holds
 
     def __add__(self, other: Variance) -> Variance:
-        """Variance of the sum of two independent means."""
+        """Return the variance of the sum of two independent means."""
         return Variance(
             self.value + other.value,
             self.slow + other.slow,
@@ -122,7 +122,11 @@ def variance_of_sum(series: Array, *, independent: bool = False) -> Variance:
 
 
 def _variance(values: Array) -> Variance:
-    """Estimate the variance of the mean of one of R series (n, R, …) of one spectrum and mean."""
+    """Estimate the squared error of the mean of a single series, from R such series (n, R, …).
+
+    All R are taken to have the same spectrum and the same true mean. Fewer than two frames raise
+    `QuorumError`.
+    """
     n_frames, n_series, *shape = values.shape
     if n_frames < 2:
         raise QuorumError(f"a series of {n_frames} frame(s) has no sampling error; give at least 2")
@@ -177,7 +181,11 @@ class _Bands:
 
 @lru_cache(maxsize=64)
 def _bands(n_ordinates: int, n_series: int) -> _Bands:
-    """Divide `n_ordinates` frequencies into bands: single frequencies first, then ever wider."""
+    """Divide `n_ordinates` frequencies into bands: single frequencies first, then ever wider.
+
+    The result also tabulates the possible shapes of the spectrum in these bands. `n_series` is the
+    number of series whose spectra are added; with several, frequency zero is a band too.
+    """
     from scipy.special import gammaln  # slow to import, and many commands do not need it
 
     edges = [0]
@@ -212,11 +220,17 @@ def _bands(n_ordinates: int, n_series: int) -> _Bands:
 
 
 def _estimate_power_at_zero(power: Array, bands: _Bands) -> Array:
-    """Return the fields of `Variance` (3, columns) from sums of weighted ordinates (columns, B).
+    """Extrapolate power spectra to frequency zero, which gives the squared errors of the means.
 
     The spectrum is c s up to the end of some band, and flat in stretches beyond. All shapes s, all
     ends and all stretches are averaged with their probabilities. m ordinates I with the expectation
     c s and an unknown c have the probability Γ(m) (Σ I/s)^−m Π 1/s, and c is then Σ I/s /(m − 1).
+
+    Args:
+        power: (columns, B) weighted sums of each column's ordinates in the B `bands`.
+
+    Returns:
+        (3, columns) the fields `value`, `slow` and `error_variance` of `Variance`.
     """
     whole = power.sum(axis=1)
     flat = whole <= 0

@@ -143,6 +143,10 @@ def worst(*verdicts: str) -> str:
 
 
 def _verdict(*doubts: Reason | None) -> tuple[str, list[Reason]]:
+    """Return the most severe level among some reasons ("ok" if none), and the reasons as a list.
+
+    Arguments that are None stand for tests that passed, and are left out.
+    """
     reasons: list[Reason] = [doubt for doubt in doubts if doubt is not None]
     return verdict_of(reasons), reasons
 
@@ -187,7 +191,10 @@ def allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
 
 
 def _judge_run_length(e: Evidence) -> Reason | None:
-    """Return a reason if the run has too few independent frames or slow relaxations."""
+    """Return a reason if the run has fewer than 20 independent frames or slow relaxations.
+
+    With fewer than 5, its level is "invalid". The result is None if the run is long enough.
+    """
     independent = e.n_frames / e.inefficiency
     fewest = min(independent, e.relaxations)
     if fewest >= INDEPENDENT_DOUBTFUL:
@@ -205,6 +212,7 @@ def _judge_run_length(e: Evidence) -> Reason | None:
 
 
 def _drift(e: Evidence) -> Reason | None:
+    """Return a reason if the average drifts by more than `DRIFT` standard errors, else None."""
     if e.drift <= DRIFT:
         return None
     return Reason(
@@ -216,7 +224,12 @@ def _drift(e: Evidence) -> Reason | None:
 
 
 def _judge_dominant_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None:
-    """Return a reason if one frame dominates the sampling error or the members' differences."""
+    """Return a reason if one frame dominates the sampling error or the members' differences.
+
+    The result is None if no frame does. The members' differences are tested only if they matter: if
+    `fails_to_reweight` says that the reweighting is already in doubt, if their noise exceeds half
+    the sampling error, or if one frame makes nearly all of it.
+    """
     sums = [(e.average, "the sampling error")]
     # The differences are products of fluctuations, so one frame often makes most of their noise.
     matters = fails_to_reweight or e.noise > _HARMLESS_NOISE * e.sampling
@@ -237,6 +250,7 @@ def _judge_dominant_frame(e: Evidence, fails_to_reweight: bool) -> Reason | None
 
 
 def _judge_disagreement(e: Evidence) -> Reason | None:
+    """Return a reason if runs of one state differ by more than their errors allow, else None."""
     from scipy.special import chdtrc
 
     freedom = e.n_runs - 1
@@ -252,7 +266,10 @@ def _judge_disagreement(e: Evidence) -> Reason | None:
 
 def _weights(e: Evidence) -> Reason | None:
     # an observable that follows the weights has fewer independent frames than others
-    """Return a reason if the weights of the frames leave too few independent frames."""
+    """Return a reason if the weights of the frames leave too few independent frames, else None.
+
+    These are the weights that undo a bias or lead to another state, not those of the members.
+    """
     independent = min(e.weighted_frames / e.inefficiency, e.independent_frames)
     # if the weights leave most frames, the length of the run is judged, not the weights
     if independent >= WEIGHTED_DOUBTFUL or e.weighted_frames > MOST_FRAMES * e.n_frames:
@@ -307,9 +324,10 @@ def expansion(e: Evidence) -> Reason | None:
 
 
 def _judge_direct_reweighting(e: Evidence, *, always: bool = False) -> Reason | None:
-    """Return a reason if direct reweighting leaves a member too few effective samples.
+    """Return a reason if direct reweighting leaves a member too few effective samples, else None.
 
-    With `always`, this is judged even if reweighting leaves nearly all frames.
+    If reweighting leaves nearly all frames, the shortage is left to the test of the run's length,
+    and the result is None unless `always` is set.
     """
     samples = float(e.effective_samples.min())
     least = samples / e.inefficiency
@@ -337,7 +355,11 @@ def _judge_direct_reweighting(e: Evidence, *, always: bool = False) -> Reason | 
 
 
 def _judge_omitted_order(e: Evidence, order: int) -> Reason | None:
-    """Return a reason if the expansion of the free energies omits a significant term."""
+    """Return a reason if the expansion of the free energies omits a significant term, else None.
+
+    A term is significant if it exceeds 30 % of the spread over the members, the sampling error, and
+    twice its own noise. `order` is the last order that was kept; it only selects the advice.
+    """
     (omitted,) = e.higher
     ratio = e.ratio(omitted)
     if ratio <= SECOND_TO_FIRST_DOUBTFUL or omitted.size <= max(e.sampling, 2 * omitted.noise):
