@@ -68,6 +68,10 @@ def find_crystal(file: PinFile, folder: Path, world: Any, began: float | None = 
         search = search_with_potential(of_search, world, Stop(limit_s, began) if began else None)
 
         def keep_lowest() -> None:
+            """Write the ordered crystal of lowest enthalpy that the search has found to `path`.
+
+            Enthalpies are compared in whole meV; in a tie, an observed structure is preferred.
+            """
             system = system_with(add_found_phases(search), read_choices(folder))
             units = {phase.name: phase.unit for phase in system.phases if not phase.is_melt}
             found = (x for x in search.relaxed if x.name in units and not x.is_random)

@@ -190,7 +190,7 @@ def fusion(solid: Bulk, melt: list[tuple[Bulk, float]]) -> Fusion:
     """
 
     def difference(series: Callable[[Job], Array]) -> Mean:
-        """Difference per atom of a quantity that is given for the whole box."""
+        """Return melt minus crystal, per atom, of the whole-box quantity `series(run)`."""
         parts = [(solid, -1.0), *melt]
         means = [(mean_of(_centre(series, x.run) / x.job.n_atoms), share) for x, share in parts]
         error2 = sum((share * mean.error) ** 2 for mean, share in means)
@@ -293,6 +293,11 @@ def phases_in_box(box: Job, solid: Bulk, liquid: Bulk, melts: Sequence[Bulk]) ->
     shares = parabola([first_fraction(melt.job) for melt in melts], [2 * x, 1.0, 0.0])
 
     def in_box(phase: Bulk, dx: float) -> Bulk:
+        """Return a phase with energy, enthalpy and volume moved by `dx` along the melts' slope.
+
+        `dx` is the fraction of the first element in the box minus that in the phase. If the slope
+        is unknown, energy and enthalpy become NaN.
+        """
         if shares is None:
             unknown = Mean(np.nan, np.nan, 0.0)
             return replace(phase, energy_eV=unknown, enthalpy_eV=unknown)

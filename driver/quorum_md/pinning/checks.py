@@ -59,7 +59,11 @@ _SHARED = ("temperature_K", "pressure_GPa", "order_parameter", "n_members", "ele
 
 
 def check_job(run: Job, other: Job) -> Refusal | None:
-    """Refuse a job that failed, is too short, contradicts its settings or differs from `other`."""
+    """Refuse a job that failed, is too short, contradicts its settings or differs from `other`.
+
+    `other` is a job of the same temperature, with which `run` must share pressure, potential, size
+    and order parameter. The result is None if the job passes.
+    """
     if run.status == "failed":
         return Refusal("failed", f"{run.name} failed: {run.reason or 'it gives no reason'}")
     rows = run.start + run.n_frames
@@ -253,7 +257,11 @@ def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
 
 
 def check_phases(box: PinnedRun) -> Refusal | None:
-    """Refuse a box that froze or melted. The kind is "registry" if Q does not show it."""
+    """Refuse a box that froze or melted, by its solid fraction over time; else return None.
+
+    That fraction is estimated from Q, energy and volume. The kind of the refusal is "registry" if
+    energy or volume show crystal or melt that Q does not see.
+    """
     least = least_fraction(box)
     fractions = _fractions(box)
     by_q = fractions["q"][0]
@@ -285,7 +293,10 @@ def check_phases(box: PinnedRun) -> Refusal | None:
 
 
 def _time(run: Job, block: int, n_blocks: int) -> str:
-    """Format the time at the middle of a block, as in "12 ps"."""
+    """Format the time at the middle of block number `block` (from 0) of `n_blocks`, as "12 ps".
+
+    The blocks divide the rows that are kept, but the time includes the discarded ones.
+    """
     rows = run.start + (block + 0.5) / n_blocks * run.n_frames
     return f"{rows * run.interval_fs / 1000:.3g} ps"
 
@@ -397,6 +408,12 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
     i.e. σ²v/B = Δh/400. The pressure of the box also has the stress f of its two interfaces, as
     2f/L_z, which strains nothing. So the default judges the strain by the edges of the bulk
     crystal, and allows for f in the pressure.
+
+    Args:
+        limit: the largest lateral stress in GPa; None selects the default.
+
+    Returns:
+        The refusal, or None if the run passes.
     """
     run, solid = box.run, box.solid
     of_interfaces_GPa = 0.0
@@ -493,7 +510,7 @@ def check_drift(box: PinnedRun) -> Refusal | None:
 
 
 def _trend(series: Array) -> tuple[float, float, float]:
-    """Change of a series along a fitted line, its error, and the degrees of freedom of the error.
+    """Return a series' change along a fitted line, its error and the error's degrees of freedom.
 
     The error comes from the residuals, since the trend would look like a slow fluctuation. For a
     stationary series it is √12 times the error of the mean.

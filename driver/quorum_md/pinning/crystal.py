@@ -29,7 +29,11 @@ from .jobs import JOB
 
 
 def _substitute(file: PinFile, atoms: Atoms) -> None:
-    """Make a random alloy with exact numbers of atoms, shuffled with the first seed."""
+    """Turn a crystal of one element into the random alloy of pin.toml, in place.
+
+    The numbers of atoms follow the composition exactly, but for rounding, and the first seed
+    shuffles them. `QuorumError` is raised if `atoms` has several elements, or one is unknown.
+    """
     if len(set(atoms.symbols)) > 1:
         raise file.error("crystal", f"composition: got it for a cell of {atoms.symbols}")
     fractions = file.settings.crystal.composition
@@ -139,9 +143,10 @@ def build_box(file: PinFile) -> Box:
 
 
 def _is_cubic(file: PinFile, unit: Atoms) -> bool:
-    """Return whether the solid needs only an isotropic barostat.
+    """Return whether the solid needs only an isotropic barostat, given its unit cell `unit`.
 
-    For a crystal from a file, a folder with stored jobs keeps the choice of those jobs.
+    That is so for a cubic crystal, unless it is a random alloy or comes from a file with an oblique
+    cell. For a crystal from a file, a folder with stored jobs keeps the choice of those jobs.
     """
     crystal = file.settings.crystal
     if crystal.composition:  # one arrangement of an alloy has no symmetry
@@ -220,7 +225,11 @@ def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -
 
 
 def _unit(file: PinFile) -> tuple[Atoms, Array]:
-    """Return the smallest cell, and the vectors (3, 3) in Å to which Miller indices refer."""
+    """Return the crystal's unit cell, and the vectors (3, 3) in Å to which Miller indices refer.
+
+    For a named lattice, these are the primitive cell and the vectors of the conventional cell. For
+    a crystal from a file, both are those of the file.
+    """
     crystal, unit = file.settings.crystal, unit_of(file)
     if crystal.file:
         return unit, unit.cell.array
@@ -241,7 +250,16 @@ def check_interface(cell: Atoms, interface: str) -> None:
 def _orient_cell(
     crystal: Crystal, unit: Atoms, conventional: Array
 ) -> tuple[Atoms, tuple[float, ...]]:
-    """Return the smallest orthorhombic cell with the interface normal to z, and `Box.angles`."""
+    """Return the smallest orthorhombic cell with the interface normal to z, and `Box.angles`.
+
+    Args:
+        crystal: the settings that give the Miller indices of the interface.
+        unit: the unit cell, of which the result is a supercell.
+        conventional: the lattice vectors (3, 3) in Å to which the Miller indices refer.
+
+    Raises:
+        QuorumError: no such cell is found.
+    """
     interface, miller = crystal.interface, crystal.miller
     normal = np.linalg.inv(conventional) @ np.array(miller, dtype=float)
     normal /= np.linalg.norm(normal)
@@ -291,9 +309,10 @@ def _compute_euler_angles(turn: Array) -> tuple[float, ...]:
 
 
 def _find_orthogonal_pair(vectors: Array, lengths: Array) -> tuple[int, int] | None:
-    """Return the indices of two orthogonal vectors that span the smallest area, or None.
+    """Return the indices of two orthogonal vectors that span the smallest area.
 
-    Among pairs of equal area, the one that is nearest to a square is taken.
+    Among pairs of equal area, the one that is nearest to a square is taken. Only the 200 shortest
+    `vectors` (n, 3) are tried, by their `lengths`; the result is None if no two are orthogonal.
     """
     order = np.argsort(lengths, kind="stable")[:200]
     best, pair = np.inf, None
@@ -306,7 +325,7 @@ def _find_orthogonal_pair(vectors: Array, lengths: Array) -> tuple[int, int] | N
 
 
 def _layers(z: Array) -> Array:
-    """Return the fractional z of the atomic layers, in rising order."""
+    """Return the fractional z of each atomic layer in rising order, from that of all atoms."""
     ordered = np.sort(np.mod(z + 1e-9, 1.0))
     return ordered[np.r_[True, np.diff(ordered) > 1e-4]]
 
@@ -322,6 +341,7 @@ def _repeats(lengths: Array, n: int, atoms: int, aspect: float) -> tuple[int, in
     """
 
     def box(x: int) -> tuple[float, tuple[int, int, int]]:
+        """Return a penalty for size and length, and the repeats, of a box of x cells along x."""
         y = max(1, round(x * lengths[0] / lengths[1]))
         width = max(x * lengths[0], y * lengths[1])
         z = max(np.ceil(aspect * width / lengths[2] - _TINY), np.ceil(atoms / (n * x * y)))

@@ -43,6 +43,14 @@ class LammpsInstance:
     def __init__(
         self, file: PinFile, comm: Any, folder: Path, label: str, columns: Sequence[str]
     ) -> None:
+        """Read the potential of pin.toml and write it to in.potential; all ranks must call this.
+
+        Args:
+            comm: the MPI communicator on which LAMMPS will run.
+            folder: the folder of the job, for scripts and the log.
+            label: the name of the job in messages.
+            columns: the keywords of thermo_style whose values each sample includes.
+        """
         self.file = file
         self.comm = comm
         self.folder = folder
@@ -104,7 +112,10 @@ class LammpsInstance:
         self.replica.close()
 
     def _write(self, name: str, text: str) -> str:
-        """Write a file into the job's folder; all ranks wait until it is there."""
+        """Write `text` to the file `name` in the job's folder, and return its path.
+
+        The first rank writes, and all ranks wait until the file is there.
+        """
         if self.comm.rank == 0:
             write_atomically(self.folder / name, text)
         self.comm.Barrier()
@@ -119,6 +130,14 @@ class LammpsEngine(LammpsInstance):
     def __init__(
         self, file: PinFile, variable: PinnedVariable, comm: Any, folder: Path, label: str
     ) -> None:
+        """Set up the engine of one job, without starting dynamics; all ranks must call this.
+
+        Args:
+            variable: the order parameter Q, which is measured and may be biased.
+            comm: the MPI communicator of the ranks that run the job.
+            folder: the folder of the job, for scripts and logs.
+            label: the name of the job in messages.
+        """
         self.variable = variable
         self._stage: Any = None
         columns = ["lx", "ly", "lz", "pxx", "pyy", "pzz"]
@@ -129,6 +148,10 @@ class LammpsEngine(LammpsInstance):
         self.replica.before_set_up = self._start_guard
 
     def _start_guard(self) -> None:
+        """Create the guard against a collapse of the structure, from the present atoms and volume.
+
+        LAMMPS is also told to halt at the guard's limits of volume; `advance` raises the error.
+        """
         atoms = self._look()[0]
         pressure_GPa = self.file.settings.state.pressure_GPa
         self._guard = CollapseGuard([*atoms.symbols], atoms.get_volume(), pressure_GPa)
@@ -197,6 +220,13 @@ class LammpsEngine(LammpsInstance):
         self.replica.save(path)
 
     def _script(self, stage: Stage, seed: int, first: bool) -> str:
+        """Return the LAMMPS commands of a stage: fixed atoms, bias, thermostat, barostat, output.
+
+        Args:
+            seed: the seed of new velocities and of the thermostat's noise.
+            first: whether this is the first block of the stage. Only then are velocities drawn
+                anew, if the stage asks for that.
+        """
         run = self.file.settings.run
         kelvin = f"{stage.temperature_K:.17g}"
         moving = "quorum_moving" if stage.n_held else "all"
@@ -232,6 +262,11 @@ class LammpsEngine(LammpsInstance):
         return "\n".join(lines) + "\n"
 
     def _bias(self, stage: Stage) -> list[str]:
+        """Return the LAMMPS commands that apply the bias κ/2 (Q − a)² of a stage.
+
+        A Fourier mode needs none if κ is 0. A PLUMED variable always needs its fix, which also
+        measures Q; its input is written to bias.dat in the job's folder.
+        """
         variable = self.variable
         if isinstance(variable, FourierMode):
             kappa = stage.kappa_eV / units.LAMMPS_UNITS[self.potential.units].energy_eV
@@ -269,6 +304,7 @@ class IpiEngine:
     def __init__(
         self, file: PinFile, variable: PinnedVariable, comm: Any, folder: Path, label: str
     ) -> None:
+        """Set up the engine as `LammpsEngine` does; raise `QuorumError` for more than one rank."""
         if comm.size > 1:
             raise file.error("potential", "ranks_per_job: i-PI runs on one rank; set it to 1")
         self.file, self.variable, self.folder, self.label = file, variable, folder, label
@@ -386,13 +422,20 @@ class IpiEngine:
         self._stop_simulation()
 
     def _stop_simulation(self) -> None:
+        """Stop the force fields of the open i-PI simulation, if there is one, and discard it."""
         if self.simulation is not None:
             for field in self.simulation.fflist.values():
                 field.stop()
             self.simulation = None
 
     def _input(self, stage: Stage, seed: int, state: dict[str, Array], atoms: Atoms) -> str:
-        """Return i-PI's input for a stage, from the arrays of a state file in atomic units."""
+        """Return the XML input of i-PI for one block of a stage.
+
+        Args:
+            seed: the seed of i-PI's random numbers.
+            state: the "positions", "momenta" and "cell" to start from, in atomic units.
+            atoms: the structure that gives the elements and masses.
+        """
         settings, run = self.file.settings, self.file.settings.run
         folder, step_fs = Path(os.path.relpath(self.folder)), self.timestep_fs
         pin = bias = barostat = pressure = ""
@@ -447,9 +490,10 @@ class IpiEngine:
 """
 
     def _bias(self, stage: Stage, folder: Path) -> tuple[str, str]:
-        """Return the file and the parameters of the i-PI driver that applies the bias.
+        """Return the file name and the parameters of the i-PI driver that applies the bias.
 
-        For a PLUMED variable, `Restraint` has already written bias.dat.
+        For a Fourier mode, this writes bias.json into the job's `folder`. For a PLUMED variable,
+        `Restraint` has already written bias.dat there.
         """
         variable, template = self.variable, str(folder / "template.xyz")
         if isinstance(variable, FourierMode):
@@ -465,10 +509,18 @@ ENGINES: dict[str, type[LammpsEngine | IpiEngine]] = {"lammps": LammpsEngine, "i
 
 
 def _fail(error: QuorumError) -> NoReturn:
+    """Raise `error`; this is the callback by which a `Lookout` ends the job."""
     raise error
 
 
 def _ffdirect(name: str, driver: str, parameters: str) -> str:
+    """Return the XML of a force field that i-PI evaluates in its own process.
+
+    Args:
+        name: the name by which i-PI's input refers to the force field.
+        driver: the name of a Python file in quorum_md/ipi that computes the forces.
+        parameters: the arguments of that driver, as "key: value, key: value".
+    """
     path = Path(__file__).resolve().parents[1] / "ipi" / driver
     return (
         f"<ffdirect name='{name}' threaded='false'><pes>custom</pes><pes_path>{path}</pes_path>"
@@ -477,6 +529,7 @@ def _ffdirect(name: str, driver: str, parameters: str) -> str:
 
 
 def _list(values: Array) -> str:
+    """Format an array as a flat list for i-PI's input, "[ 1, 2, 3 ]", in full precision."""
     return "[ " + ", ".join(f"{x:.17g}" for x in np.ravel(values)) + " ]"
 
 
@@ -490,7 +543,10 @@ def _momenta(atoms: Atoms, temperature_K: float, seed: int) -> Array:
 
 
 def _save(path: Path, positions: Array, cell: Array, momenta: Array, barostat: Array) -> None:
-    """Write a state atomically, in atomic units."""
+    """Write a state file (.npz) atomically, with all arrays in atomic units.
+
+    `barostat` has the momenta of the barostat, padded with zeros to the shape (3, 3).
+    """
     buffer = io.BytesIO()
     np.savez(buffer, positions=positions, cell=cell, momenta=momenta, barostat=barostat)
     write_atomically(path, buffer.getvalue())

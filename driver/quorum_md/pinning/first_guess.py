@@ -36,6 +36,7 @@ def guess_melting_K(file: PinFile, box: Box, comm: Any) -> float:
     with tempfile.TemporaryDirectory(prefix="quorum-pin-") as folder:
 
         def stays_solid(kelvin: float) -> bool:
+            """Run the small crystal briefly at a temperature; return whether it stays intact."""
             state = kelvin, pressure_GPa, cell_freedom, file.settings.run.seeds[0] + 1
             lengths = _STEPS, _FRAME_STEPS, 2 * kelvin
             run = PlainRun(potential, Path(folder, "crystal"), atoms, *state, *lengths, comm=comm)
@@ -47,7 +48,10 @@ def guess_melting_K(file: PinFile, box: Box, comm: Any) -> float:
 
 
 def _cut_small_box(box: Box) -> Atoms:
-    """Return the cells of a box that lie within a cube."""
+    """Cut a nearly cubic crystal of whole cells out of the box, for short trial runs.
+
+    It has at least `_N_ATOMS` atoms, unless an edge of the box is too short for that.
+    """
     edge_A = np.cbrt(_N_ATOMS * box.atoms.get_volume() / len(box.atoms))
     repeats = np.minimum([math.ceil(edge_A / x) for x in box.cell], box.repeats)
     lengths_A = repeats * box.cell
@@ -57,7 +61,11 @@ def _cut_small_box(box: Box) -> Atoms:
 
 
 def _measure_bulk_energy_eV(file: PinFile, atoms: Atoms) -> float:
-    """Return the bulk modulus times the volume per atom, of a crystal at rest."""
+    """Return the bulk modulus times the volume per atom of a static crystal, in eV.
+
+    LAMMPS relaxes the volume of `atoms` at the pressure of the run. The result comes from the
+    curvature of the energy when all lengths change by ±1 %.
+    """
     with open_box(file, frame_of(file, atoms)) as filled:
         filled.relax_volume(file.settings.state.pressure_GPa, is_guess=False)
         cell_A = filled.cell_A

@@ -17,13 +17,20 @@ _LEAST_WIDTH = 0.8
 
 
 def _average(jobs: list[Job]) -> tuple[Bulk, Bulk]:
-    """Return solid and liquid as the analysis sees them, but for melts of other compositions."""
+    """Average `jobs`, the bulk solid and the bulk liquid, as the analysis would.
+
+    Melts of further compositions are not used, so energies and enthalpies are NaN if the two differ
+    in composition.
+    """
     solid, liquid = map(bulk, jobs)
     return phases_in_box(liquid.job, solid, liquid, ())
 
 
 def _has_begun(file: PinFile, liquid: Job) -> bool:
-    """Return whether a pinned job with this melt has begun, or the folder has the older format."""
+    """Return whether a pinned job at the temperature and composition of `liquid` has begun.
+
+    The result is also True for a folder whose job.json files have the older format.
+    """
     return is_of_earlier_release(file.folder) or any(
         JobFolder(file.folder, job).content()
         for job in planned_jobs(file)
@@ -33,7 +40,11 @@ def _has_begun(file: PinFile, liquid: Job) -> bool:
 
 
 def _find_fault(solid: Bulk, liquid: Bulk, kappa_eV: float) -> checks.Refusal | None:
-    """Return the reason for which the analysis would refuse every pinned run."""
+    """Return the reason for which the analysis would refuse every pinned run, or else None.
+
+    The bulk runs are checked, and then whether a half-solid box with the spring constant `kappa_eV`
+    keeps enough of both phases.
+    """
     refusal = checks.check_bulk(solid, liquid)
     if refusal and refusal.kind in (_TOO_FEW_ROWS, _OTHER_STATE):
         return checks.check_separation(solid, liquid) or refusal
@@ -43,7 +54,15 @@ def _find_fault(solid: Bulk, liquid: Bulk, kappa_eV: float) -> checks.Refusal | 
 def _check_window(
     solid: Bulk, liquid: Bulk, fraction: float, kappa_eV: float
 ) -> checks.Refusal | None:
-    """Check the window of a run that is pinned at a solid fraction."""
+    """Predict from the bulk runs whether Q of a pinned run would come too near a pure phase.
+
+    Args:
+        fraction: the solid fraction at which the run would be pinned.
+        kappa_eV: κ of the bias, which gives Q the width √(kT/κ).
+
+    Returns:
+        The refusal that the run would get, or None if both phases stay thick enough.
+    """
     growth = liquid.volume_A3.value / solid.volume_A3.value
     length_A = float(solid.run["lz_A"].mean()) * (1 + growth) / 2
     width = (solid.job.kT_eV / kappa_eV) ** 0.5 / abs(solid.q.value - liquid.q.value)
@@ -51,7 +70,10 @@ def _check_window(
 
 
 def _advise(fault: checks.Refusal) -> str:
-    """Return the sentence of a refusal, with advice if it has none of its own."""
+    """Return the sentence of a refusal, with advice added for the kinds that have a known cure.
+
+    These are bulk runs with too few rows, in the wrong phase, or at the wrong temperature.
+    """
     if fault.kind == _TOO_FEW_ROWS:
         return f"{fault.evidence}; raise bulk_steps in [run]"
     if fault.kind == "phase":

@@ -65,6 +65,10 @@ def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
 
 
 def _list_points(branches: dict[float | None, Branch], melt: MeltPlan) -> list[Point]:
+    """Return the analysed points (one per temperature) of a melt; empty if it has none yet.
+
+    `branches` has the results of all melts, keyed by their requested composition.
+    """
     return branches[melt.fraction].points if melt.fraction in branches else []
 
 
@@ -74,7 +78,15 @@ def name_melt(fraction: float | None) -> str:
 
 
 def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
-    """Give a melt longer runs or another temperature; return False if it has ended."""
+    """Change a melt's plan in place to longer runs or another temperature, if it needs either.
+
+    Args:
+        branch: the results of this melt so far.
+
+    Returns:
+        True if there is more to run. False if the search has ended, in which case `melt.ending` is
+        empty if the goal is met, and otherwise says why it is not.
+    """
     last = next(p for p in branch.points if p.temperature_K == melt.temperatures_K[-1])
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
     fit = branch.melting
@@ -103,7 +115,11 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
 
 
 def _estimate_root_K(point: Point) -> float | None:
-    """Return Newton's root from the runs of a point, even if they are too short to count."""
+    """Estimate the temperature at which Δμ = 0, by one Newton step from the runs of a point.
+
+    Refused runs count too, if their Δμ could be computed. The result is None if no run has a Δμ, or
+    if the enthalpy of fusion, which gives the slope, is unknown.
+    """
     values_eV = [run.mean.delta_mu_eV for run in point.runs if run.mean]
     if not (values_eV and point.fusion):
         return None
@@ -113,16 +129,24 @@ def _estimate_root_K(point: Point) -> float | None:
 
 
 def _is_far(point: Point, root_K: float) -> bool:
-    """Return whether every run of a point puts the root far away, in the same direction."""
+    """Return whether all runs of a point put Δμ = 0 over 4.5 % away in T, on the same side.
+
+    `root_K` is the estimate from all runs together. It stands in for a run that gives none.
+    """
     roots_K = [_estimate_root_K(replace(point, runs=[run])) or root_K for run in point.runs]
     distances = np.array(roots_K) / point.temperature_K - 1
     return bool(distances.min() > _NEAR or distances.max() < -_NEAR)
 
 
 def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bool:
-    """Lengthen a melt's last runs by about `factor`; return False if they are at their limit.
+    """Lengthen the planned pinned runs at a melt's last temperature, in place.
 
-    `state` describes the result so far, for the log.
+    Args:
+        factor: the wanted ratio of new to old length, which is clipped to `_LENGTH_FACTORS`.
+        state: a phrase on the result so far, for the log.
+
+    Returns:
+        False if the runs already have the most_steps of [goal]; `melt.ending` then says so.
     """
     run = settings.run
     growth = float(np.clip(factor, *_LENGTH_FACTORS))
@@ -137,7 +161,16 @@ def _extend(melt: MeltPlan, settings: PinInput, factor: float, state: str) -> bo
 
 
 def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bool:
-    """Add the next temperature to a melt's plan; return False if there is none, or too many."""
+    """Add the next temperature to a melt's plan, at most 12 % away from the last one.
+
+    Args:
+        branch: the results of this melt so far.
+        last: its result at the last temperature of the plan.
+
+    Returns:
+        False if no new temperature can be chosen, or the melt already has as many as at_most of
+        [state] allows. `melt.ending` then gives the reason.
+    """
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
     next_K = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
     next_K = next_K or _leave_one_phase_K(last)
@@ -157,7 +190,11 @@ def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bo
 
 
 def _leave_one_phase_K(point: Point) -> float | None:
-    """Return another temperature if both bulk runs of a point have ended in the same phase."""
+    """Return another temperature if both bulk runs of a point have ended in the same phase.
+
+    It is 12 % lower if the crystal has melted, and otherwise 12 % higher. The result is None if no
+    run of the point was refused because its bulk phases are alike.
+    """
     for refusal in (x for run in point.runs for x in run.refused if "q_solid" in x.numbers):
         job = point.runs[0].job
         # Q counts crystalline atoms, or is the root of their number
@@ -170,7 +207,16 @@ def _leave_one_phase_K(point: Point) -> float | None:
 def _begin_neighbours(
     plan: Plan, settings: PinInput, settled: dict[float | None, Branch], report: Report
 ) -> Iterator[MeltPlan]:
-    """Yield a plan for each new melt whose neighbour towards the crystal has its temperature."""
+    """Yield a plan for each requested melt that has not begun and can begin now.
+
+    A melt waits until its neighbour in composition, on the side of the crystal, is settled. Its
+    first temperature is extrapolated from the nearest melt on that side that has a melting point.
+    If there is none, it is the last temperature of the crystal's own melt.
+
+    Args:
+        settled: the results of the melts whose temperature is found or cannot be found, keyed by
+            their composition; None stands for that of the crystal.
+    """
     x_s = report.solid_fraction
     fractions = settings.liquid.fractions
     for x in (x for x in fractions if plan.find(x) is None):
@@ -189,7 +235,13 @@ def _begin_neighbours(
 
 
 def _extrapolate_K(neighbour: Branch, x: float, x_s: float) -> float:
-    """Extrapolate the liquidus from a neighbouring melt to x, as for an ideal solution."""
+    """Extrapolate the liquidus temperature from a neighbouring melt, as for an ideal solution.
+
+    Args:
+        neighbour: the results of a melt that has a melting point.
+        x: the fraction of the first element in the new melt.
+        x_s: that fraction in the crystal.
+    """
     assert neighbour.melting is not None
     fractions = np.clip([neighbour.melt_fraction, x], 0.01, 0.99)
     entropy_eV_K = -BOLTZMANN_EV_K * np.diff(ideal(fractions, x_s))[0]

@@ -63,6 +63,7 @@ class Crystal:
     _melt: str = ""  # the formula of its melt, if [phases] names that too
 
     def __post_init__(self) -> None:
+        """Check the keys, and normalise the formula; raise `QuorumError` for an invalid value."""
         just_one = bool(self.structure) != bool(self.file)
         expect(just_one, "structure", self.structure, "one of structure (with formula) and file")
         if is_in_percent(self.formula):
@@ -119,6 +120,7 @@ class BoxTable:
     repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of aspect and [run] atoms
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if the number of atoms, the aspect or the repeats are invalid."""
         at_least("atoms", self.atoms, 0)
         expect(self.aspect >= 1 or not self.aspect, "aspect", self.aspect, "at least 1, better 3")
         at_most("atoms", self.atoms, checks.BOX_ATOMS)
@@ -141,6 +143,7 @@ class State:
     at_most: int = 6  # largest number of temperatures for "find", or for each melt of a goal
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if a key is out of range, or if "find" lacks guess_K."""
         if self.temperatures_K is None:
             expect(0 <= self.guess_K < math.inf, "guess_K", self.guess_K, "about where it melts")
         elif isinstance(self.temperatures_K, str):
@@ -175,6 +178,7 @@ class Liquid:
     temperatures_K: tuple[tuple[float, ...], ...] = ()
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for invalid or repeated fractions, or invalid temperatures."""
         fractions, n = self.fractions, len(self.temperatures_K)
         expect(all(0 <= x <= 1 for x in fractions), "fractions", fractions, "numbers from 0 to 1")
         distinct = len(set(map(label_x, fractions))) == len(fractions)
@@ -196,6 +200,10 @@ def label_K(temperature_K: float) -> str:
 
 
 def _check_temperatures(kelvin: tuple[float, ...]) -> None:
+    """Raise `QuorumError` unless there are temperatures, all positive, finite and distinct.
+
+    Two count as equal if they round to the same 0.1 K, as they would then share a folder.
+    """
     good = kelvin and all(0 < t < math.inf for t in kelvin)
     good = good and len(set(map(label_K, kelvin))) == len(kelvin)
     expect(good, "temperatures_K", kelvin, "positive numbers of K, all different")
@@ -225,6 +233,7 @@ class PotentialTable:
     device: str = "cpu"  # where the model runs: cpu, cuda, cuda:1, …
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for an invalid key, or if both script and time step are missing."""
         one_of("engine", self.engine, ENGINES)
         has_script = bool(self._shared().script)  # this checks the other keys
         good = 0 < self.timestep_fs < math.inf or (has_script and not self.timestep_fs)
@@ -276,6 +285,7 @@ class OrderVariable:
     rhok: tuple[int, ...] = ()  # number of waves along each edge of the box; by default automatic
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for an invalid backend or rhok, or for keys that clash."""
         if self.backend:
             one_of("backend", self.backend, BACKENDS)
         for name in ("value", "backend"):
@@ -295,6 +305,7 @@ class Pin:
     control_kappas: tuple[float, ...] = ()  # factors on κ for additional runs, as a check
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if κ, the window or the factors of the control runs are invalid."""
         kappa, factors = self.kappa_eV, self.control_kappas
         expect(kappa is None or kappa > 0, "kappa_eV", kappa, "a positive number")
         expect(0 < self.window <= 0.1, "window", self.window, "a fraction such as 0.01")
@@ -322,6 +333,7 @@ class RunTable:
     barostat_steps: int = 1000  # relaxation time of the barostat
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for invalid keys; given production_steps, fill in other lengths."""
         at_least("attempts", self.attempts)
         for name in ("interval_steps", *_FIRST_STEPS, "bulk_equilibration_steps"):
             expect(getattr(self, name) >= 0, name, getattr(self, name), "a positive whole number")
@@ -345,6 +357,11 @@ class RunTable:
         return replace(self, seeds=seeds, interval_steps=self.interval_steps or 20, **lengths)
 
     def _fill_lengths(self) -> None:
+        """Derive the lengths that are 0 from production_steps, and round all to whole intervals.
+
+        Raises:
+            QuorumError: a pinned or a bulk run would record fewer than ten rows.
+        """
         object.__setattr__(self, "interval_steps", self.interval_steps or 50)
         production = self.production_steps
         self._default("production_steps", production)
@@ -357,7 +374,7 @@ class RunTable:
         expect(good, "interval_steps", self.interval_steps, "at most a tenth of the other steps")
 
     def _default(self, name: str, value: int) -> None:
-        """Set a length to `value` if it is 0, and round it up to whole intervals."""
+        """Set the field `name` to `value` steps if it is 0, and round it up to whole intervals."""
         given = getattr(self, name)
         whole = -(-(given or value) // self.interval_steps) * self.interval_steps
         object.__setattr__(self, name, max(whole, self.interval_steps))
@@ -371,6 +388,7 @@ class PinGoal:
     most_steps: int = 2_000_000  # of one pinned run
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if error_K is negative or not finite, or most_steps is below 1."""
         expect(0 <= self.error_K < math.inf, "error_K", self.error_K, "a positive number of K")
         at_least("most_steps", self.most_steps)
 
@@ -382,6 +400,7 @@ class PinSearch:
     formula: str = ""  # of an element or a compound: "Cu", "NiAl"
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` unless the formula is empty or has the form of "NiAl" or "Al2O3"."""
         good = re.fullmatch("([A-Z][a-z]?[0-9]?)*", self.formula)
         expect(good, "formula", self.formula, 'that of one crystal, such as "NiAl"')
 
@@ -394,6 +413,7 @@ class PinOutput:
     time_limit: str = ""  # write a checkpoint and stop within "23:50:00" or "1-12:00:00"
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if time_limit is given but is not a valid duration."""
         duration_s("time_limit", self.time_limit)
 
 
@@ -539,6 +559,12 @@ def unit_of(file: PinFile) -> Atoms:
 
 
 def _cell_of_file(file: PinFile) -> Atoms:
+    """Read the cell from the crystal's file, as it is given there.
+
+    Raises:
+        QuorumError: the file cannot be read, has mixed sites although no composition is given, or
+            is a disordered crystal with several sublattices.
+    """
     crystal = file.settings.crystal
     try:
         with worded({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):

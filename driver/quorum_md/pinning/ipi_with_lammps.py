@@ -32,7 +32,7 @@ class _LammpsClient(LammpsInstance):
     """An instance of LAMMPS that evaluates given structures in an orthorhombic box."""
 
     def start(self, atoms: Atoms) -> SystemFacts:
-        """Start LAMMPS for structures of these atoms."""
+        """Start LAMMPS with these atoms, and return facts such as its masses and time step."""
         restart = self.folder / "client.restart"
         self.begin(atoms, 1.0, 1, restart)
         facts = self.build(restart, "thermo_style custom step pe press\n", 1, None)
@@ -57,7 +57,7 @@ class _LammpsClient(LammpsInstance):
         return to_reply(replica.energy_eV(), forces_eV_A, virial_eV, "")
 
     def compute_members_eV(self) -> Array:
-        """Return the energies of the members for the last structure."""
+        """Return the members' energies for the last structure, computing them if necessary."""
         if np.isnan(members_eV := self.replica.member_energies_eV()).any():
             for command in (WITH_MEMBERS, "run 0 post no", WITHOUT_MEMBERS):
                 self.replica.execute(command)
@@ -65,9 +65,10 @@ class _LammpsClient(LammpsInstance):
         return members_eV
 
     def watch(self, step: int) -> None:
-        """Let pair_style quorum test the last structure for extrapolation, if that is due.
+        """Let pair_style quorum test the last structure for extrapolation, every `EVERY` steps.
 
-        It does so only in a step of dynamics, which moves no atom here.
+        `step` is the number of i-PI's step. The pair style tests only in a step of dynamics, which
+        moves no atom here. Its warnings go to the log of LAMMPS, where `departures` finds them.
         """
         if step and not step % EVERY:
             log = f"log {path_word(self.replica.log)} append"
@@ -81,6 +82,7 @@ class IpiWithLammps(IpiEngine):
     def __init__(
         self, file: PinFile, variable: PinnedVariable, comm: Any, folder: Path, label: str
     ) -> None:
+        """Set up i-PI and LAMMPS without starting them; see `LammpsEngine` for the arguments."""
         super().__init__(file, variable, comm, folder, label)
         self._client = _LammpsClient(file, comm, folder, label, ())
 

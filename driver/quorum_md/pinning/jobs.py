@@ -127,7 +127,11 @@ def planned_jobs(file: PinFile) -> list[Planned]:
 
 
 def _list_jobs_of_goal(file: PinFile) -> list[Planned]:
-    """List the jobs that a goal has asked for so far. Longer pinned runs get longer bulk runs."""
+    """List the jobs that goal.json has asked for so far, with the bulk runs first.
+
+    Longer pinned runs get longer bulk runs. Before goal.json exists, the jobs are those of the
+    crystal's own melt at guess_K, and there are none without that key.
+    """
     settings = file.settings
     run = settings.run
     first = [MeltPlan(None, (x,), (run.production_steps,)) for x in settings.state.first_K]
@@ -200,6 +204,7 @@ class Job(Restorable):
     is_surrogate: bool = False  # its potential stands in for another one, to which links lead
 
     def __getitem__(self, column: str) -> Array:
+        """Return the time series (n_frames,) of a column of series.dat, such as "q"."""
         return self.columns[column]
 
     def left_data(self) -> list[Reason]:
@@ -401,6 +406,7 @@ class JobFolder:
     """The files of a job; written by the first rank of its group."""
 
     def __init__(self, root: Path, job: Planned) -> None:
+        """Refer to the folder of `job` within the output folder `root`, without creating it."""
         self.path, self.job = root / job.name, job
 
     def lock(self) -> Any:
@@ -424,7 +430,11 @@ class JobFolder:
         files.write_json(self.path / JOB, content)
 
     def checkpoint(self) -> Checkpoint | None:
-        """Read the last checkpoint, if any; raises `QuorumError` if its files are damaged."""
+        """Read the last checkpoint; return None if the job has none yet.
+
+        If the job was killed at the start of a new attempt, this also moves the files of the
+        previous attempt aside. `QuorumError` is raised if the checkpoint or its files are damaged.
+        """
         path = self.path / CHECKPOINT
         if not path.exists():
             return None
@@ -474,22 +484,34 @@ class JobFolder:
         self._remove_states(Path(new.state).stem)
 
     def begin_again(self, new: Checkpoint) -> None:
-        """Start a new attempt, and move the files of the previous one out of the analysis."""
+        """Write `new`, the first checkpoint of a new attempt, and set the previous attempt aside.
+
+        The old job.json and series.dat go into a folder refused-N, which the analysis does not
+        read.
+        """
         self._write_checkpoint(new, "")
         self._set_aside(new.attempt - 1)
 
     def _write_checkpoint(self, new: Checkpoint, digest: str) -> None:
+        """Write `new` to checkpoint.json, in format 2 if the job has walls and otherwise in 1.
+
+        `digest` is the SHA-256 of the files of its configuration, or "" if it has none yet.
+        """
         own_format = _FORMAT if self.content().get("walls") else _FORMAT._replace(version=1)
         content = own_format.stamped(asdict(new) | {"sha256": digest})
         content["outside_data"] = content.pop("departures")
         files.write_json(self.path / CHECKPOINT, content)
 
     def _hash(self, state: str) -> str:
-        """Flush the files of a state to disk, and return their SHA-256."""
+        """Flush the files of a saved configuration to disk, and return their joint SHA-256.
+
+        These are the file named `state`, which must exist, and all that differ only in suffix.
+        """
         (self.path / state).stat()  # raises if it is missing
         return files.sync_and_hash(*sorted(self.path.glob(f"{Path(state).stem}.*")))
 
     def _set_aside(self, attempt: int) -> None:
+        """Move job.json and series.dat into refused-<attempt>, and delete all configurations."""
         place = self.path / f"refused-{attempt}"
         place.mkdir(exist_ok=True)
         for name in (JOB, SERIES):
@@ -498,6 +520,7 @@ class JobFolder:
         self._remove_states()
 
     def _remove_states(self, keep: str = "") -> None:
+        """Delete the saved configurations (state-*), except files whose stem is `keep`."""
         for old in self.path.glob("state-*"):
             if old.stem != keep:  # an engine may have more than one file
                 old.unlink(missing_ok=True)

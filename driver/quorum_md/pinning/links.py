@@ -103,6 +103,6 @@ def sum_links(
 
 
 def _add_up(terms: Sequence[tuple[float, float]], factors: Array) -> Mean:
-    """Return the weighted sum of independent (value, error) pairs, with its standard error."""
+    """Return the sum of independent (value, error) `terms` times `factors`, with its error."""
     values, errors = np.transpose(terms)
     return Mean(float(factors @ values), float(np.linalg.norm(factors * errors)))

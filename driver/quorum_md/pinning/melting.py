@@ -210,7 +210,7 @@ def point_without_run(solid: Bulk, liquid: Bulk) -> Point | None:
 
 
 def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
-    """Return a doubt for each run whose walls press too hard, or else a note on their effect."""
+    """Return a doubt per run whose walls press too hard, else a note; nothing without walls."""
     effects = [(run, run.walls) for run in runs if run.walls]
     doubts = [
         Reason(
@@ -240,7 +240,7 @@ def _judge_walls(runs: list[PinnedRun]) -> list[Reason]:
 
 
 def _compute_shifts(run: Job) -> FreeEnergies:
-    """Return the free energies per atom of the members, minus that of their mean."""
+    """Reweight a bulk run to each member's free energy per atom, minus that of their mean."""
     driving = run["potential_eV"] if run.needs_centring else "mean"
     whole = free_energies(run.members_eV, kT_eV=run.kT_eV, reference=driving, n_atoms=run.n_atoms)
     mu = whole.per(run.n_atoms)
@@ -251,7 +251,7 @@ def _compute_shifts(run: Job) -> FreeEnergies:
 
 
 def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
-    """Add the job's name and advice to a reason, if it says that a bulk run is too short."""
+    """Return `reason`, with the job's name and advice added if it says the run is too short."""
     if reason.kind != Kind.SHORT_RUN:
         return reason
     fact = f"in {run.name}, {reason.fact}"
@@ -259,13 +259,13 @@ def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
 
 
 def _compute_enthalpy_shifts(run: Job) -> Shifts:
-    """Return the enthalpies per atom of the members, minus that of their mean."""
+    """Return each member's enthalpy per atom in a bulk run, minus that of their mean."""
     work_eV = run.enthalpy_eV - run["potential_eV"]
     return measure_enthalpy_shifts(run.members_eV, work_eV, run.kT_eV, run.n_atoms)
 
 
 def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
-    """Correct Δμ from the driving potential to the committee's mean; `phases` as in `sum_links`."""
+    """Correct Δμ in place to the committee's mean by (bulk run, share) pairs; doubt it if none."""
     assert result.delta_mu_eV is not None and result.error_eV is not None
     if not phases:
         fact = f"{result.temperature_K:g} K: Δμ is that of the driving potential, not the committee"
@@ -281,7 +281,7 @@ def _centre_delta_mu(result: Point, phases: list[tuple[Bulk, float]]) -> None:
 
 
 def _add_links(result: Point, phases: list[tuple[Bulk, float]]) -> None:
-    """Correct a point from the surrogate to the potential; `phases` as in `sum_links`."""
+    """Correct a point in place from surrogate to potential; `phases` are as in `sum_links`."""
     change, reasons = sum_links(phases, result.temperature_K)
     result.reason_details += reasons
     if change is None:
@@ -299,6 +299,7 @@ def _add_links(result: Point, phases: list[tuple[Bulk, float]]) -> None:
 
 
 def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
+    """Set a point's Δμ, error, scatter and doubts in place from its unrefused runs, `good`."""
     # weights come from length and κ of the runs, not from their own errors, which are noisy
     weights, mus, sigmas = columns(good, "weight", "delta_mu_eV", "own_error_eV")
     weights = weights / weights.sum()
@@ -342,6 +343,7 @@ def scatter(points: Iterable[Point]) -> Scatter:
 
 
 def _scatters_more(own: Scatter, common: Scatter) -> bool:
+    """Return whether one point's seeds scatter significantly more than the pooled ones do."""
     return excess_scatter(own.chi2 / common.factor**2, own.freedom) > 1
 
 
@@ -442,7 +444,7 @@ def branch(points: list[Point]) -> Branch:
 
 
 def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
-    """Fit T_m. Bulk runs count even at temperatures whose pinned runs are refused."""
+    """Fit T_m to Δμ of the `used` points and Δh of all `points`, or raise `QuorumError`."""
     shifts = [p.shift for p in used if p.shift is not None]
     by_covariance = len(shifts) < len(used)
     if by_covariance:
@@ -480,13 +482,14 @@ def _list_model_doubts(points: Iterable[Point]) -> list[Reason]:
 
 
 def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
-    """Add the changes on melting from the bulk runs, and compare them with the slope of Δμ."""
+    """Set `at_melting`, `by_bulk_eV` and `slope_z` of a branch from its bulk runs, if any."""
     fusions = [p.fusion for p in result.points if p.fusion is not None]
     if not fusions:
         return
     T_m, T = melting.temperature_K, np.array([x.temperature_K for x in fusions])
 
     def at_melting(name: str) -> Mean:
+        """Return the field `name` of `Fusion` at T_m, from a line fitted over temperature."""
         line, covariance = _line(T, [getattr(x, name) for x in fusions])
         at = np.vander([T_m - T.mean()], len(line))[0]
         return Mean(float(at @ line), float(at @ covariance @ at) ** 0.5)
@@ -498,6 +501,7 @@ def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
     B = _line(T, [x.enthalpy_eV for x in fusions])[0][:-1].sum()  # in Δh = A + B T; 0 for one T
 
     def by_bulk(T: Array) -> Array:
+        """Return Δμ in eV per atom at T, by Gibbs–Helmholtz integration of Δh from T_m."""
         return (h.value - B * T_m) * (T / T_m - 1) + B * T * np.log(T / T_m)
 
     result.by_bulk_eV = by_bulk(*columns(result.points, "temperature_K"))
@@ -577,12 +581,12 @@ def liquidus(
     known = slice(0 if len(np.unique(own_K)) > 1 else 1, 4)
 
     def rows(x: Array | float, T: Array) -> Array:
-        """Contribution (n, 4) of each coefficient to Δμ."""
+        """Return the factors (n, 4) of the four coefficients in Δμ, for melts x at T."""
         t = T - center
         return np.stack([t**2, t, np.ones(len(t)), np.zeros(len(t)) - (x - x_s) ** 2], axis=1)
 
     def curve(x: Array, coefficients: Array) -> tuple[Array, Array]:
-        """Temperatures (n,) where Δμ rises through 0 (NaN without a root), and the slopes there."""
+        """Return for each melt x the T where Δμ rises through 0 (or NaN), and dΔμ/dT there."""
         entropy = BOLTZMANN_EV_K * ideal(x, x_s)
         a, b, c, omega = coefficients
         b, c = b - entropy, c - omega * (x - x_s) ** 2 - entropy * center

@@ -52,6 +52,10 @@ def measure_lag_eV(runs: Sequence[PinnedRun]) -> float:
 
 
 def _describe_gap(runs: Sequence[PinnedRun]) -> str:
+    """Return a phrase if Δμ depends on whether runs began with too much or too little crystal.
+
+    The result is "" if the two kinds of run differ by less than three standard errors.
+    """
     gap = _measure_gap(runs)
     if abs(gap.value) < _GAP_ERRORS * gap.error:
         return ""

@@ -110,7 +110,7 @@ def make_ready(file: PinFile, scratch: Path | None = None) -> Ready:
 
 
 def _count_crystalline_atoms(box: Box, folder: Path, scratch: Path | None) -> PlumedVariable:
-    """Return the default variable of a goal, whose input is kept once it is written."""
+    """Return a goal's default Q; if `folder` lacks its input, write it there or to `scratch`."""
     path = folder / surroundings.INPUT
     if not path.exists():
         with writing(scratch or folder, CONTINUE):
@@ -120,6 +120,7 @@ def _count_crystalline_atoms(box: Box, folder: Path, scratch: Path | None) -> Pl
 
 
 def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
+    """Return the PLUMED value that pin.toml names as Q, after checks of its input file."""
     order = file.settings.order_parameter
     variable = named(file.place(order.plumed), order.value, order.backend)
     if is_of_earlier_release(file.folder):
@@ -138,7 +139,7 @@ def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
 
 
 def _check_left_out(variable: PlumedVariable) -> None:
-    """Refuse an action that PLUMED lacks, as it may be a misspelt wall. LOAD may bring any."""
+    """Raise for an unknown PLUMED action (maybe a misspelt wall), unless a LOAD may define it."""
     if any(line.action == "LOAD" for line in variable.statements):
         return
     for line in variable.list_left_out():
@@ -151,7 +152,7 @@ def _check_left_out(variable: PlumedVariable) -> None:
 
 
 def _check_axes(file: PinFile, box: Box, variable: PlumedVariable) -> None:
-    """Refuse FCCUBIC without angles if the crystal is rotated against the box."""
+    """Raise `QuorumError` if FCCUBIC has no angles, but the crystal is rotated against the box."""
     name = file.settings.order_parameter.plumed
     plumed = selection.parse(variable.needed, variable.folder)
     for entry in plumed.statements if box.angles and not plumed.needs_kernel else ():
@@ -167,6 +168,7 @@ def _check_axes(file: PinFile, box: Box, variable: PlumedVariable) -> None:
 
 
 def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
+    """Return all entries of job.json that must not change: conditions, crystal, size and Q."""
     fixed: dict[str, Any] = {"n_atoms": len(box.atoms), "order_parameter": variable.text}
     fixed |= identify_conditions(file) | {"crystal": identity_of(file, box.atoms)}
     if isinstance(variable, PlumedVariable):
@@ -232,7 +234,7 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
     """
 
     def sampled(part: float) -> tuple[float, float, Any]:
-        """Mean and deviation of Q over a few random displacements, and the atoms Q depends on."""
+        """Return Q's mean and deviation at displacement `part`, and which atoms Q depends on."""
         samples = [variable.evaluate(_displace_randomly(box.atoms, part, k)) for k in range(4)]
         values = [value for value, _ in samples]
         felt = np.any([gradient.any(axis=1) for _, gradient in samples], axis=0)
@@ -281,6 +283,7 @@ def _advise_on_cutoffs(box: Box, variable: PinnedVariable) -> str:
     phases = [_displace_randomly(box.atoms, part) for part in (_WARM / 2, _DISORDERED)]
 
     def difference(factor: float) -> float:
+        """Return |Q_crystal − Q_disordered| with the cutoffs times `factor`; 0 if Q fails."""
         values = []
         for phase in phases:
             atoms = phase.copy()
@@ -348,6 +351,7 @@ def two_phases(box: Box, bulk: list[Job]) -> Atoms:
 
 
 def _q_and_std(bulk: Job) -> tuple[float, float]:
+    """Return the mean and standard deviation of Q in a bulk run, without its first fifth."""
     q = skip_transient(bulk, "q")
     return float(q.mean()), float(q.std())
 
@@ -482,6 +486,7 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
     run, temperature_K = ready.file.settings.run, job.temperature_K
 
     def melting(part: float, held: int) -> Stage:
+        """Return a stage that melts all but `held` atoms to leave under `part` of the order."""
         order = disordered + part * (crystal - disordered)
         melt_K = run.melt_K or 2 * temperature_K
         if isinstance(ready.variable, FourierMode) and not held:
@@ -570,6 +575,7 @@ def _describe_input(variable: PinnedVariable) -> list[str]:
 
 
 def _count_steps(ready: Ready) -> int:
+    """Return the total number of MD steps in all stages of all planned jobs, done or not."""
     return sum(stage.steps for job in planned_jobs(ready.file) for stage in stages(ready, job))
 
 

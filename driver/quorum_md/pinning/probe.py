@@ -77,7 +77,7 @@ def find_members(file: PinFile) -> Members:
 
 
 def _read_member_count(file: PinFile) -> int | None:
-    """Return the number of members that the jobs of a run have; None before the first job."""
+    """Return the number of committee members in the stored jobs; None if no job records one."""
     for path in sorted(file.folder.glob(f"*/{JOB}")):
         content = read_json(path, f"remove {path.parent} to run the job again")
         if isinstance(n_members := content.get("n_members"), int):
@@ -86,7 +86,16 @@ def _read_member_count(file: PinFile) -> int | None:
 
 
 def _probe_model(file: PinFile, frame: Frame, is_begun: bool) -> Probe:
-    """Probe a model that i-PI runs without LAMMPS."""
+    """Evaluate a model that i-PI runs without LAMMPS, on a rattled copy of a test structure.
+
+    Args:
+        frame: the test structure.
+        is_begun: whether the output folder already has jobs. A wrong stress of the model is then
+            recorded as a fault of the probe; otherwise it raises `QuorumError`.
+
+    Returns:
+        The energies per atom, a sample of the forces, and the digests of the model's files.
+    """
     table = file.settings.potential
     symbols = [table.elements[k - 1] for k in frame.types]
     positions_A = rattle(frame.scaled @ frame.cell_A, np.linalg.det(frame.cell_A))[0]

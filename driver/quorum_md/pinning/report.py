@@ -108,7 +108,12 @@ def find_next_temperature_K(branch: Branch, step: float) -> float | None:
 
 
 def _step_away_from_refused_K(points: list[Point], step: float) -> float | None:
-    """Return a temperature above those at which boxes froze and below those where they melted."""
+    """Choose the next temperature when no point has a Δμ, from how the boxes have failed.
+
+    If boxes only froze, it lies above the hottest of them by the fraction `step`. If they only
+    melted, it lies that much below the coldest. If they froze below and melted above, it lies
+    midway. In any other case the result is None.
+    """
     kinds = {p.temperature_K: {_name_event(x) for r in p.runs for x in r.refused} for p in points}
     froze_K = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
     melted_K = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
@@ -125,7 +130,7 @@ def _name_event(refusal: Refusal) -> str:
 
 
 def _has_crystal_composition(branch: Branch, x_s: float) -> bool:
-    """True if the melt has the crystal's composition, by request or by default."""
+    """Return whether a melt has the crystal's fraction `x_s` of the first element."""
     return branch.liquid_fraction is None or abs(branch.liquid_fraction - x_s) < SAME
 
 
@@ -233,6 +238,12 @@ def _list_melts_without_runs(
     """Return a refused point for each planned state whose bulk runs rule out a pinned run.
 
     Without a goal, only melts that have no pinned run at any temperature get such points.
+
+    Args:
+        bulks: the bulk runs, keyed by kind ("solid" or "liquid"), temperature and composition.
+        pinned: the states that have pinned runs, as (composition of the melt, temperature, name of
+            the control or ""). The keys of the result have the same form.
+        plan: the plan of a run with a goal; it is empty for other runs.
     """
     points = {}
     for (kind, T, x), liquid in bulks.items():
@@ -247,7 +258,10 @@ def _list_melts_without_runs(
 
 
 def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
-    """Return a branch whose melting point records the model files of its committee."""
+    """Return a branch whose melting point records the model files of its committee.
+
+    `models` maps digests to file names. A branch without a melting point is returned as it is.
+    """
     if branch.melting is None:
         return branch
     origin = replace(branch.melting.origin, models=models)
@@ -298,15 +312,17 @@ def lines(report: Report) -> list[str]:
 
 
 def _wrapped(text: str, first: str = "  ", others: str = "    ") -> list[str]:
+    """Wrap text into lines of 98 characters; `first` and `others` are the lines' indents."""
     return textwrap.wrap(text, 98, initial_indent=first, subsequent_indent=others)
 
 
 def _with_error(value: float, error: float) -> str:
+    """Format a number as "value ± error", rounded to two digits of the error."""
     return " ± ".join(rounded(value, error, math.nan, 0.0)[:2])
 
 
 def _format_delta_mu(p: Point) -> str:
-    """Format Δμ and its error as two columns, in meV."""
+    """Format a point's Δμ and its error as two columns in meV, or as "refused" if it has none."""
     if p.delta_mu_eV is None or p.error_eV is None:
         return f"{'refused':>14}"
     mu, error, _ = rounded(1e3 * p.delta_mu_eV, 1e3 * p.error_eV, math.nan, 0.0)
@@ -314,6 +330,7 @@ def _format_delta_mu(p: Point) -> str:
 
 
 def _table(report: Report, branch: Branch) -> list[str]:
+    """Return the lines of the table of Δμ for one melt: a header, and a row per temperature."""
     rows = ["# T/K    Δμ/meV per atom  ± sampling   ± box   by bulk runs   runs"]
     rows[0] += "   independent values of Q   verdict"
     if branch.liquid_fraction is not None:
@@ -363,6 +380,10 @@ def melting_lines(report: Report, branch: Branch) -> list[str]:
 
 
 def _find_calibration(report: Report, fit: MeltingPoint) -> bool | None:
+    """Return whether the spread of the committee behind `fit` was calibrated to its errors.
+
+    The model files are sought from the parent of the output folder. None means that no file tells.
+    """
     return read_calibration(fit.origin, Path(report.folder).parent)
 
 
@@ -405,6 +426,7 @@ def both_errors(point: MeltingPoint) -> str:
 
 
 def _format_liquidus(report: Report, fit: Liquidus) -> list[str]:
+    """Return the lines of the table of the liquidus, then its Ω, χ² and reasons for doubt."""
     curve = fit.fractions, fit.temperatures_K, fit.statistical_errors_K, fit.model_errors_K
     crystal = f"{report.elements[0]} {report.solid_fraction:.3f}"
     return [
@@ -431,20 +453,24 @@ def numbers(report: Report) -> dict[str, Any]:
 
 
 def _named(source: Any, names: str) -> dict[str, Any]:
+    """Return a dictionary of those attributes of `source` that `names` lists between spaces."""
     return {name: getattr(source, name) for name in names.split()}
 
 
 def _liquidus_to_json(fit: Liquidus) -> dict[str, Any]:
+    """Return the fitted liquidus and its reasons for doubt as a dictionary for the JSON report."""
     content = asdict(fit) | reasons_for_json(fit.reason_details)
     del content["reason_details"]
     return content
 
 
 def _melting_point_to_json(report: Report, fit: MeltingPoint | None) -> dict[str, Any] | None:
+    """Return a melting point with its members' values for the JSON report; None if `fit` is."""
     return None if fit is None else members_for_json(fit, _find_calibration(report, fit))
 
 
 def _branch(report: Report, branch: Branch) -> dict[str, Any]:
+    """Return the results of one melt, with all its points, as a dictionary for the JSON report."""
     points = zip(branch.points, branch.by_bulk_eV, strict=True)
     return _named(branch, "liquid_fraction melt_fraction slope_z size_error_K shortfall") | {
         "melting": _melting_point_to_json(report, branch.melting),
@@ -455,6 +481,7 @@ def _branch(report: Report, branch: Branch) -> dict[str, Any]:
 
 
 def _point(p: Point) -> dict[str, Any]:
+    """Return the results at one temperature, with its runs, as a dictionary for the JSON report."""
     names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV size_error_eV"
     names += " verdict is_scout"
     return _named(p, names) | {
@@ -467,6 +494,11 @@ def _point(p: Point) -> dict[str, Any]:
 
 
 def _run(run: JudgedRun) -> dict[str, Any]:
+    """Return the settings, refusals and averages of one pinned run for the JSON report.
+
+    The averages are left out if they could not be computed. For a refused run, "delta_mu_eV" is
+    None, and "delta_mu_if_believed_eV" has the value that it would have given.
+    """
     job, mean = run.job, run.mean
     content = _named(job, "name seed status kappa_eV center n_atoms n_frames interval_fs")
     content["refused"] = [asdict(refusal) for refusal in run.refused]
@@ -502,6 +534,7 @@ def draw(report: Report, path: str | Path) -> None:
 
 
 def _draw_branch(ax: Axes, report: Report, branch: Branch) -> None:
+    """Plot Δμ against T for one melt: its points and, if there is a fit, the lines and T_m."""
     ax.axhline(0.0, color=GREY, lw=0.6, ls=":")
     T, mu, error = melting.columns(branch.points, "temperature_K", "delta_mu_eV", "error_eV")
     ax.errorbar(T, 1e3 * mu, 1e3 * error, fmt="s", color=DARK, label="pinned runs ± sampling")
@@ -525,6 +558,7 @@ def _draw_branch(ax: Axes, report: Report, branch: Branch) -> None:
 
 
 def _draw_liquidus(ax: Axes, report: Report) -> None:
+    """Plot each melt's liquidus temperature against composition, and the fitted curve if any."""
     fit = report.liquidus
     if fit is not None:
         curve = fit.fractions, fit.temperatures_K, fit.statistical_errors_K, fit.model_errors_K

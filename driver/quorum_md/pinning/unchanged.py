@@ -52,9 +52,14 @@ def warn_of_changes(file: PinFile) -> None:
 
 
 def _describe_change(folder: JobFolder, fixed: dict[str, Any], file: PinFile) -> str:
-    """Return a sentence on the first setting in which a stored job differs from `fixed`, or "".
+    """Return a sentence on the first setting in which a stored job differs from the input.
 
-    A job.json without "force_field" has only digests of whole scripts, and none of their commands.
+    The result is "" if none differs, or if the job has not begun. A job.json without "force_field"
+    has only digests of whole scripts, and none of their commands.
+
+    Args:
+        fixed: the entries of job.json that must not change, as the present input gives them.
+        file: the present input, whose path the sentence names.
     """
     content = folder.content()
     has_same_commands = content.get("force_field", "") == fixed.get("force_field")

@@ -88,6 +88,11 @@ class _JobRun:
     """
 
     def __init__(self, workflow: Workflow, folder: JobFolder, at: Checkpoint) -> None:
+        """Set up the stages, first structure and engine of a job that continues from `at`.
+
+        A pinned job takes its bias from job.json, or else chooses it from its bulk runs, which
+        raises `QuorumError` if these rule out a pinned run. All ranks of the group must call this.
+        """
         self.workflow, self.folder, self.at = workflow, folder, at
         job, settings = folder.job, workflow.settings
         bulk = workflow.bulk(job)
@@ -127,6 +132,11 @@ class _JobRun:
         self.engine = engine(workflow.file, variable, group, folder.path, job.name)
 
     def _start(self, bulk: list[Job]) -> Atoms:
+        """Return the structure from which the job starts, with the composition of its melt.
+
+        It is the perfect crystal. For a pinned job, `bulk` has the bulk solid and liquid, which
+        give the edges and the stretch of the part that will melt; other jobs ignore it.
+        """
         job, box, settings = self.folder.job, self.workflow.ready.box, self.workflow.settings
         atoms, changed = box.atoms.copy(), slice(None)
         if job.kind == "pinned":
@@ -137,7 +147,10 @@ class _JobRun:
         return atoms
 
     def run(self) -> bool:
-        """Run to the end; return False if stopped earlier."""
+        """Run all remaining stages; return False if a signal or the time limit comes first.
+
+        A `QuorumError` during the stages marks the job as failed in job.json, and is raised again.
+        """
         at, job, root = self.at, self.folder.job, self.workflow.root
         if root:
             GrowingFile(self.folder.path / SERIES, at.bytes)  # cuts off rows after the checkpoint
@@ -162,13 +175,20 @@ class _JobRun:
         return True
 
     def _seed(self, number: int) -> int:
-        """Return a seed of velocities and noise that differs for each job, attempt and block."""
+        """Return a seed of velocities and noise that differs for each job, attempt and block.
+
+        `number` is that of the block, counted from 1, or 0 for the first velocities.
+        """
         name = zlib.crc32(self.folder.job.name.encode())
         sequence = np.random.SeedSequence([self.about["seed"], name, self.at.attempt, number])
         return int(sequence.generate_state(1)[0] % 900_000_000) + 1
 
     def _block(self) -> bool:
-        """Run one block of a stage and write a checkpoint; return False if the job stops early."""
+        """Run one block of the present stage, and write its rows and a checkpoint.
+
+        Returns:
+            False if a signal or the time limit has come and the job is not yet finished.
+        """
         at, job_path, workflow = self.at, self.folder.path, self.workflow
         stage, run = self.stages[at.stage], workflow.settings.run
         n_reheats = at.hotter
@@ -230,7 +250,11 @@ class _JobRun:
         return not stopped or at.stage == len(self.stages)
 
     def _end_stage(self, stage: Stage) -> None:
-        """Go to the next stage, or repeat this one hotter if the crystal has not melted."""
+        """Move the checkpoint to the next stage, or repeat `stage` hotter if it has failed to melt.
+
+        After the unbiased stage of a run with a goal, this also chooses the centre of the bias,
+        unless [pin] gives one. `QuorumError` is raised if `_MOST_REHEATS` repetitions do not melt.
+        """
         at = self.at
         order = stage.order
         q = 0.0
@@ -250,9 +274,10 @@ class _JobRun:
             )
 
     def _choose_side(self, q: float) -> None:
-        """Put the centre of the bias below the present Q for even-numbered runs, else above it.
+        """Put the centre of the bias below the present Q, `q`, for even-numbered runs, else above.
 
-        The runs thus start with too much and too little crystal, so that slow interfaces show.
+        The runs thus start with too much and too little crystal, so that slow interfaces show. The
+        centre and the side are stored in job.json, and the stages are rebuilt with that centre.
         """
         job, kappa_eV = self.folder.job, self.about["kappa_eV"]
         width = (thermal_energy_eV(job.temperature_K) / kappa_eV) ** 0.5
@@ -272,6 +297,13 @@ class Workflow(Groups):
     """The jobs of a pin.toml on the ranks of `world`, shared out among groups; see `run`."""
 
     def __init__(self, ready: Ready, world: Any, began: float | None = None) -> None:
+        """Divide the ranks into groups for the jobs; raise `QuorumError` if the plugin is missing.
+
+        Args:
+            ready: the checked pin.toml, from `make_ready`.
+            world: the MPI communicator of all ranks.
+            began: the start of the batch job by `time.monotonic`, for the time limit; None is now.
+        """
         self.ready = ready
         self.file, self.settings = ready.file, ready.file.settings
         self._warnings: set[str] = set()  # those that have been reported
@@ -279,7 +311,12 @@ class Workflow(Groups):
         super().__init__(ready.file, world, ready.files(), began, count_most_ranks(ready))
 
     def run_job(self, job: Planned) -> bool:
-        """Run a job, and repeat it while the analysis refuses it and attempts are left."""
+        """Run or resume a job, with new attempts while it fails in a way that a new melt may cure.
+
+        Returns:
+            True if the job is done, even if refused; False if a signal or the time limit came
+            first.
+        """
         folder = JobFolder(self.file.folder, job)
         # lock before reading anything: another run might be changing the files
         lock = folder.lock() if self.root else contextlib.nullcontext()
@@ -295,7 +332,11 @@ class Workflow(Groups):
                     return True
 
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
-        """Return a job's status and checkpoint; a finished job resumes if it needs more steps."""
+        """Return a job's status and its checkpoint, which is None if it has not written one.
+
+        A finished job that now needs more steps is returned as "running", with its checkpoint moved
+        back into the last stage. `QuorumError` is raised if the job was begun with other input.
+        """
         check_unchanged(self.ready, folder)
         # Add the fingerprint of the commands to a job that lacks it. Comments do not change it.
         content = folder.content()
@@ -316,7 +357,14 @@ class Workflow(Groups):
         return fixed_settings(self.ready, job)
 
     def _judge(self, folder: JobFolder) -> Checkpoint | None:
-        """Judge a job that has ended; return the checkpoint of a new attempt, or None if done."""
+        """Judge a job that has run all its stages, and record the outcome in job.json.
+
+        While attempts are left, a bulk melt that has frozen starts again, and so does a pinned run
+        with a refusal of a kind in `_RETRIED`. Any other job is marked as done, even if refused.
+
+        Returns:
+            The checkpoint of the new attempt, or None if the job is done.
+        """
         content, job = folder.content(), folder.job
         attempt, refused = int(content["attempt"]), list(content["refused"])
         if job.kind == "pinned":
@@ -349,7 +397,11 @@ class Workflow(Groups):
         return None
 
     def bulk(self, job: Planned) -> list[Job]:
-        """Read the solid and the liquid that a pinned job needs; both must be done."""
+        """Read the bulk solid and the bulk liquid of a pinned job; other jobs get an empty list.
+
+        Raises:
+            QuorumError: one of the two is not done.
+        """
         if job.kind != "pinned":
             return []
         solid = Planned("solid", job.temperature_K)
@@ -391,7 +443,11 @@ class Workflow(Groups):
                     return 0
 
     def _begin_goal(self) -> None:
-        """Write the first temperature of a run with a goal, unless it has one."""
+        """Write goal.json with the first temperature, unless it already has one.
+
+        That is guess_K or, without it, an estimate from superheating a small crystal. All ranks
+        must call this.
+        """
         alone = split_alone(self.world)
         if self.world.rank == 0 and not Plan.read(self.file.folder).melts:
             known = self.settings.state.first_K
@@ -402,7 +458,11 @@ class Workflow(Groups):
         wait_for_all(self.world)
 
     def _plan_more(self) -> bool:
-        """Let the search or the goal add jobs; return False if it asks for none."""
+        """Analyse the results so far and plan further jobs; return whether there are any.
+
+        A run with a goal updates goal.json, and one with temperatures_K = "find" may add to
+        temperatures.json. A run with a list of temperatures never gets further jobs.
+        """
         if not self.settings.has_goal:
             return self.settings.state.temperatures_K == "find" and self._add_newton_temperature()
         plan = replace(Plan.read(self.file.folder), error_K=self.settings.goal.error_K)
@@ -421,7 +481,11 @@ class Workflow(Groups):
             return 0 if self._phase([known[name]]) else STOPPED
 
     def _phase(self, jobs: list[Planned]) -> bool:
-        """Share jobs out and run them; False if a signal or the time limit came first."""
+        """Run jobs in turns on the groups of ranks, regrouping these first if their size is free.
+
+        Returns:
+            False if a signal or the time limit came before the jobs were done.
+        """
         if len(self.layouts) > 1:
             jobs, n_left = self.world.bcast(
                 self._sort_by_status(jobs) if self.world.rank == 0 else None
@@ -439,7 +503,17 @@ class Workflow(Groups):
         return [*left, *(job for job in jobs if job not in left)], len(left or jobs)
 
     def _choose(self, pinned: list[Planned], *, starts: bool) -> list[Planned]:
-        """Choose the biases and write prepared.dat; return the first-seed jobs that get no bias."""
+        """Choose the bias for each state of the `pinned` jobs, and list them in prepared.dat.
+
+        Args:
+            starts: whether the pinned runs start now, which makes `check_before_pinning` stricter.
+
+        Returns:
+            The jobs of the first seed that get no bias. No seed of their states is then run.
+
+        Raises:
+            QuorumError: no job gets a bias, and the run has no goal.
+        """
         lines = [f"# {self.ready.variable.text}", HEAD]
         refused: dict[Planned, QuorumError] = {}
         jobs = [job for job in pinned if not job.number]
@@ -461,7 +535,16 @@ class Workflow(Groups):
         return list(refused)
 
     def _check_before(self, job: Planned, kappa_eV: float, center: float, *, starts: bool) -> None:
-        """Raise, or warn once, if the bulk runs predict that an unfinished pinned job will fail."""
+        """Check the bulk runs of a pinned job that is not yet done, for signs that it will fail.
+
+        `check_before_pinning` raises `QuorumError` if the run cannot pass. Other findings are
+        logged as warnings, each only once.
+
+        Args:
+            kappa_eV: κ of the bias κ/2 (Q − a)², in eV per square of Q.
+            center: the centre a of that bias.
+            starts: whether the job starts now, which makes the check stricter.
+        """
         if JobFolder(self.file.folder, job).status() == "done":
             return
         phases = self.bulk(job)
@@ -472,7 +555,12 @@ class Workflow(Groups):
                 logger.info(f"warning: {job.name}: {sentence}")
 
     def _add_newton_temperature(self) -> bool:
-        """Add the next temperature; False if the melting point is found, or cannot be found."""
+        """Add the next temperature of the search "find" to temperatures.json.
+
+        Returns:
+            False if none is added: the melting point lies among the temperatures so far and near
+            one of them, no temperature can be chosen, or at_most of [state] is reached.
+        """
         state, known_K = self.settings.state, temperatures(self.file)
         next_K = analysis.analyse(self.file.folder).next_temperature_K()
         if next_K is None:
