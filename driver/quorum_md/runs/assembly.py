@@ -86,7 +86,13 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
 
 
 def _drop_learning(run: Run) -> tuple[Run, int]:
-    """Drop the rows in which the swap moves still adapted; return the run and their number."""
+    """Drop the rows from the steps in which the swap moves still adapted, and were not exact.
+
+    If too few rows would be left, all are kept and the run gets a doubt.
+
+    Returns:
+        The run, and the number of rows that were dropped.
+    """
     step = run.sampling.learned_at
     (rows,) = np.nonzero(run.steps >= step)
     if len(rows) == len(run.steps):
@@ -103,7 +109,11 @@ def _drop_learning(run: Run) -> tuple[Run, int]:
 
 
 def _find_momenta(run: Run) -> Momenta | None:
-    """Return the heat capacity of the momenta of a run whose reader has not counted them."""
+    """Determine the heat capacity of the momenta, for a run whose reader has not counted them.
+
+    It follows from the number of fixed atoms, or else from the mean kinetic energy. If neither is
+    known, the result is `UNKNOWN` for a run with fixed atoms or constraints, and otherwise None.
+    """
     if not run.sampling.has_momenta:
         return Momenta(0.0)
     restraints = run.traits & {Trait.HELD_ATOMS, Trait.CONSTRAINTS}
@@ -153,22 +163,32 @@ def _judge_motion(run: Run, name: str, displacements_A2: Array, volume_A3: float
 
 
 def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
-    """Add the motions, unless one column covers a mixture and flows: it may hide a slow element."""
+    """Return `relaxation` with its motions replaced by `motions`, unless these may mislead.
+
+    It is returned unchanged if `run` is a mixture without swaps, and a single column shows that its
+    atoms flow: that average over all elements may hide a slow one.
+    """
     is_mixture = run.traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
     hides_slow_atoms = is_mixture and [motion.state for motion in motions] == ["flows"]
     return relaxation if hides_slow_atoms else replace(relaxation, motions=motions)
 
 
 def _add_slow_motions(run: Run, relaxation: Relaxation) -> Relaxation:
-    """Complete a relaxation with the swaps, diffusion and slowest column of a run."""
+    """Return `relaxation` completed with the swaps, diffusion and slowest column of a run.
+
+    A run with very few rows gets only the swaps, and a state of a replica exchange gets no slowest
+    column.
+    """
     roles = run.roles
 
     def series(names: Sequence[str]) -> dict[str, Array]:
+        """Return by name the values of the named columns that are scalar, finite and fluctuate."""
         columns = (x for x in map(run.table.get, names) if x and x.values.ndim == 1)
         with np.errstate(all="ignore"):
             return {x.name: x.values for x in columns if x.values.std() < np.inf and fluctuates(x)}
 
     def motions_along(replica: int) -> tuple[Motion, ...]:
+        """Classify each column of mean square displacements, in the rows of one replica."""
         own = run.replicas == replica
         columns = series(roles.displacements).items()
         return tuple(_judge_motion(run, name, values[own], volume_A3) for name, values in columns)
@@ -218,7 +238,10 @@ def _digests(run: Run) -> tuple[str, ...]:
 
 
 def _without_early_departures(run: Run) -> Run:
-    """Turn extrapolation warnings that ended before the averaged frames into a note."""
+    """Replace the extrapolation warnings that ended before the averaged frames by a note.
+
+    They then no longer make the averages invalid.
+    """
     early = [x for x in run.departures if len(run.steps) and x.end_step <= run.steps[0]]
     if not early:
         return run

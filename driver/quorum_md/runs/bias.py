@@ -111,6 +111,7 @@ def decode_biases(attributes: Any, path: object) -> tuple[Bias, ...]:
 
 
 def _decode(fields: dict[str, Any]) -> PlumedFacts:
+    """Rebuild the facts of a PLUMED input from their JSON `fields`, whose lists become tuples."""
     fields["actions"] = tuple(Action(*action) for action in fields["actions"])
     fields["labels"] = tuple(fields["labels"])
     fields["shared"] = tuple(map(tuple, fields.get("shared", ())))

@@ -43,6 +43,10 @@ def add_biases(run: Run, biases: Collection[Bias]) -> Run:
 
 
 def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
+    """Yield an entry for each action of a PLUMED input whose effect cannot be accounted for.
+
+    Each entry makes all averages doubtful, unless the user declares it harmless.
+    """
     for action in facts.actions:
         entry = look_up(action.name)
         where = f"{action.name} in {facts.file}"
@@ -55,7 +59,11 @@ def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
 
 
 def _find_unread(bias: Bias, run: Run) -> Iterator[Unsupported]:
-    """Find the missing inputs of a bias that may have acted. A moving restraint can look static."""
+    """Yield an unsupported setting for each input of a bias that cannot be read.
+
+    Without its input, a moving restraint can look static. Nothing is yielded if the bias energy is
+    zero in all frames, or for an input whose bias the engine never lets change.
+    """
     column = run.table.get(bias.column)
     for facts in bias.inputs if not column or column.values.any() else ():
         if facts.is_updated and not facts.is_read:
@@ -101,6 +109,7 @@ def judge_changes(
 
 
 def _advise(action: Action) -> str:
+    """Return the advice for a PLUMED action whose bias changes with time, by its kind of bias."""
     label = action.label or "LABEL"
     if look_up(action.name) == CONVERGING:
         return f"take it off by --bias COLVAR:{label}.bias"
@@ -130,6 +139,15 @@ def list_changing(run: Run, biases: Collection[Bias]) -> list[tuple[PlumedFacts,
 
 
 def _changes(action: Action, facts: PlumedFacts, bias: Bias, run: Run) -> bool:
+    """Return whether the bias of a PLUMED action still changes during the frames of a run.
+
+    It does not if it is static, if its updates ended before the first frame, or if it gets no
+    further hills.
+
+    Args:
+        facts: The PLUMED input that contains the action.
+        bias: The bias of the run to which that input belongs.
+    """
     if look_up(action.name) not in (GROWING, CONVERGING, MOVING) or not facts.is_updated:
         return False
     first_step = run.steps.min()

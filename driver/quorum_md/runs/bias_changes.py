@@ -42,6 +42,15 @@ def doubt_of_change(run: Run, stated: StatedBias | None) -> Reason | None:
 
 
 def _find_doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
+    """Yield a reason for each sign in the data that a bias changes with time.
+
+    The signs are a drift of the bias or of its weights, and a restraint that moves. Nothing is
+    yielded if the PLUMED input itself shows a change that the weights ignore, as `judge_changes`
+    reports that.
+
+    Args:
+        stated: The bias that is to be removed; with None, the run's own bias columns are tested.
+    """
     normalised = stated.normalised if stated else ()
     if list_changing(run, run.biases) and not (normalised or (stated and stated.is_opes)):
         return  # `judge_changes` names the action
@@ -68,7 +77,11 @@ def _find_doubts(run: Run, stated: StatedBias | None) -> Iterator[Reason]:
 
 
 def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[Reason]:
-    """Yield a reason if the mean of a bias differs between the first and the last quarter."""
+    """Yield a reason if the mean of a bias differs between the first and the last quarter.
+
+    `bias_eV` (n,) is its energy in each frame, and `name` is for the message. Short runs are not
+    tested.
+    """
     if len(bias_eV) < _MIN_FRAMES:
         return
     (first_eV, first_error), (last_eV, last_error) = map(_mean, np.array_split(bias_eV, 4)[::3])

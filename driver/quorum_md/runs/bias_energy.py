@@ -50,7 +50,10 @@ class StatedBias:
 
 
 def _is_late(bias: Bias) -> bool:
-    """True for LAMMPS's `fix plumed`, which asks for the energy before PLUMED has computed it."""
+    """Return whether the engine reports the energy of a bias one step late.
+
+    LAMMPS's `fix plumed` does, as it asks for the energy before PLUMED has computed it.
+    """
     return bias.source == Source.FIX_PLUMED
 
 
@@ -147,7 +150,19 @@ def find_summed(run: Run, name: str) -> list[Bias]:
 def _remove_unconfirmed(
     run: Run, stated: StatedBias, sources: list[Bias]
 ) -> tuple[Run, StatedBias]:
-    """Take off a bias that is one of `sources` or a part of one, but equals no column of a run."""
+    """Remove a bias whose energy equals no bias column of the run, and return as `taken_off` does.
+
+    If the run's potential energy contradicts the stated bias, the run gets a doubt. If that energy
+    contains a late bias that no file has, whatever needs the energy is refused from then on.
+
+    Args:
+        sources: The biases of the run of which `stated` may be the whole or a part. Nothing is
+            subtracted unless there is exactly one.
+
+    Raises:
+        QuorumError: the potential energy contains a bias, but it is unclear which, or only its
+            rbias is known.
+    """
     if len(sources) != 1:
         held = [bias for bias in run.biases if bias.in_energies and bias.column]
         if held:
@@ -198,9 +213,12 @@ def _has_further_parts(bias: Bias, stated: StatedBias) -> bool:
 def _find_held_eV(
     run: Run, stated: StatedBias, bias: Bias, rest: _ReportedBias | None
 ) -> Array | None:
-    """Return the bias of the step before, which `fix plumed` has added to the potential energy.
+    """Return the bias (n,) of the step before, which `fix plumed` added to the potential energy.
 
-    None if no file has it.
+    It is taken from the COLVAR file, or else from `rest`. The result is None if neither has it.
+
+    Args:
+        rest: The bias energy that `_infer_bias_from_energy` has found, if any.
     """
     if stated.before_eV is not None and not np.isin(run.steps[1:], run.starts).any():
         return stated.before_eV
@@ -209,9 +227,10 @@ def _find_held_eV(
 
 
 def _withhold_energies(run: Run, bias: Bias) -> Run:
-    """Return a run that refuses whatever needs its potential energy.
+    """Return the run marked so that whatever needs its potential energy is refused, with a note.
 
-    The differences between members stay right, and they are all that other averages need.
+    That energy contains `bias` of the step before, which cannot be subtracted. The differences
+    between members stay right, and they are all that other averages need.
     """
     problem = (
         f"{run.roles.driving} holds the energy of {bias.name} of the step before, which no file "
@@ -221,7 +240,12 @@ def _withhold_energies(run: Run, bias: Bias) -> Run:
 
 
 def _subtract_bias(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) -> Run:
-    """Subtract `acted_eV` from energies that contain it; drop the bias if that `is_whole`."""
+    """Record a bias as removed, and subtract it from the run's energies if they contain it.
+
+    Args:
+        acted_eV: The bias energy (n,) in each frame; with None, nothing is subtracted.
+        is_whole: True if that is the whole of `bias`, which is then dropped from `Run.biases`.
+    """
     run = replace(run, removed_biases=(*run.removed_biases, bias))
     if is_whole:
         run = replace(run, biases=tuple(other for other in run.biases if other is not bias))
@@ -261,7 +285,12 @@ def find_copies(freed: Run, stated: StatedBias) -> tuple[str, ...]:
 
 
 def _with_rct(stated: StatedBias, acted_eV: Array, run: Run) -> StatedBias:
-    """Set c(t), if only the run's own energy shows that one has been subtracted."""
+    """Return the stated bias with its offset c(t), if only the run's own energy reveals that.
+
+    c(t) is `acted_eV` (n,), the bias according to the run, minus the bias of the weights. `stated`
+    is returned unchanged if it has c(t) already, or if it is no rbias and the difference does not
+    grow.
+    """
     rct_eV = acted_eV - stated.weighting_eV
     # means of tenths hold little of the noise of an energy that is a step late
     tenths_eV = [part.mean() for part in np.array_split(rct_eV, min(10, len(rct_eV)))]
@@ -283,9 +312,11 @@ class _ReportedBias(NamedTuple):
     may_hold_more: bool = False  # it may contain other energies too
 
     def match(self, stated: StatedBias) -> tuple[Array, bool] | None:
-        """Return the part of this energy that is the stated bias, and True if it is the whole.
+        """Find the part of this energy that equals the stated bias, up to a function of time.
 
-        The two may differ by a function of time. None if they differ by more.
+        Returns:
+            That part (n,) in eV, and True if it is the whole energy, or False if the other biases
+            in the file had to be subtracted. The result is None if no part matches.
         """
         tests = [(self._misfit, stated.acted_eV), (self._misfit_of_changes, stated.weighting_eV)]
         for misfit, values_eV in tests:
@@ -298,7 +329,7 @@ class _ReportedBias(NamedTuple):
         return None
 
     def equals(self, energy_eV: Array) -> bool:
-        """True if an energy is this one, to the digits that are printed."""
+        """Return whether `energy_eV` (n,) equals this energy, to the digits that are printed."""
         allowed_eV = self.rounding_eV + _rounding_eV(energy_eV, self.kT_eV)
         return rms(energy_eV - self.energy_eV) <= allowed_eV + 1e-4 * rms(energy_eV)
 
@@ -325,11 +356,20 @@ class _ReportedBias(NamedTuple):
         )
 
     def is_bias_alone(self, stated: StatedBias) -> bool:
-        """False if this energy may hold others, and changes much more than the stated bias."""
+        """Return whether this energy can be taken for that of the bias, without other terms.
+
+        It cannot if it may contain other energies, and changes from frame to frame more than twice
+        as much as the stated bias.
+        """
         changes_eV = rms(np.diff(self.energy_eV)), rms(np.diff(stated.weighting_eV))
         return not self.may_hold_more or changes_eV[0] <= 2 * changes_eV[1]
 
     def _parts(self, stated: StatedBias) -> Iterator[tuple[Array, bool]]:
+        """Yield the energies (n,) that may equal the stated bias, each with True if it is whole.
+
+        The first is this energy. If the file has other biases too, the second is this energy minus
+        those.
+        """
         yield self.energy_eV, True
         if stated.unnamed_eV is not None:
             yield self.energy_eV - stated.unnamed_eV, False
@@ -345,7 +385,11 @@ class _ReportedBias(NamedTuple):
         return rms(own_eV - stated_eV) / allowed_eV
 
     def _misfit_of_changes(self, own_eV: Array, stated_eV: Array) -> float:
-        """Return the misfit of frame-to-frame changes, in which c(t) is small and has one sign."""
+        """Compare two energy series as `_misfit` does, but by their changes from frame to frame.
+
+        In these changes, an offset c(t) between the series is small and has one sign. The result is
+        infinite if the series are too short, or if one is constant.
+        """
         own_changes_eV, changes_eV = np.diff(own_eV[1:]), np.diff(stated_eV[1:])
         if len(changes_eV) < 10 or not (own_changes_eV.any() and changes_eV.any()):
             return np.inf
@@ -388,6 +432,10 @@ def _infer_bias_from_energy(run: Run, bias: Bias) -> _ReportedBias | None:
 
 
 def _is_shifted(bias: Bias) -> bool:
+    """Return whether the engine reports a bias of another moment than PLUMED's COLVAR file does.
+
+    `fix plumed` reports the bias of the step before, and i-PI the bias with the newest hill.
+    """
     return bias.source in (Source.FIX_PLUMED, Source.IPI)
 
 

@@ -61,7 +61,11 @@ def last_rows(path: PathLike) -> tuple[Table, str]:
 
 
 def _mixture(path: PathLike, time: Array, rows: Array) -> str:
-    """Return an error message if times repeat in a way that no restart explains, or else ""."""
+    """Return an error message if a COLVAR file seems to mix several walkers or runs, or else "".
+
+    The sign is that its times repeat in a way that no restart explains. `rows` (n, m) are all
+    numbers of the file, and `time` (n,) is its column of times.
+    """
     cure = "as for several walkers or runs; give each run with its own file"
     # a restart repeats a time once, and rows that are sorted by time repeat nearly all
     differs = (np.diff(time) == 0) & (rows[1:] != rows[:-1]).any(axis=1)
@@ -121,6 +125,7 @@ def own_timestep_fs(run: Run) -> float | None:
 
 
 def _is_of_i_pi(run: Run) -> bool:
+    """Return whether i-PI made the run, also if it was read from a record."""
     return ENSEMBLE_BIAS in run.roles.no_observable  # only i-PI has this column, also in records
 
 
@@ -176,6 +181,7 @@ def stated_bias(
             unnamed += [] if other is None else [other]
 
     def total_eV(parts: Collection[Array]) -> Array | None:
+        """Sum energy columns of the file, and convert the sum to eV; None if there are none."""
         return unit_eV * np.sum([*parts], axis=0) if parts else None
 
     weighting_eV = unit_eV * np.sum(weighting, axis=0)
@@ -207,7 +213,14 @@ def stated_bias(
 
 
 def _take_own_bias(run: Run, late: StatedBias) -> StatedBias:
-    """Return the bias in the rows of i-PI, with the c(t) that COLVAR has one step later."""
+    """Replace a bias that PLUMED printed one step late by the one in the rows of an i-PI run.
+
+    Only the offset c(t) is kept from `late`, the bias in the COLVAR file.
+
+    Raises:
+        QuorumError: other biases acted too, the file has rbias alone, or the two energies do not
+            grow alike.
+    """
     if late.acted_eV is None or late.unnamed_eV is not None or len(run.biases) != 1:
         raise QuorumError(f"--bias {late.name}: {_LATE}")
     own_eV = run.table.energy_eV(ENSEMBLE_BIAS)
@@ -243,7 +256,11 @@ def pair_with_run(
 
 
 def _confirm_steps(run: Run, table: Table, timestep_fs: float) -> None:
-    """Raise `QuorumError` unless a volume or energy of PLUMED follows that of the run."""
+    """Raise `QuorumError` if a volume or energy that PLUMED printed does not follow the run's.
+
+    This tests the pairing of the COLVAR rows in `table` with the frames of `run`. Nothing is tested
+    if the two share no such column, or have too few rows. `timestep_fs` is for the message.
+    """
     own_names = {"VOLUME": run.roles.volume, "ENERGY": run.roles.driving}
     for label, name in (x for bias in run.biases for facts in bias.inputs for x in facts.shared):
         theirs = table.get(label)
@@ -287,7 +304,15 @@ def _energies(
 ) -> tuple[Array, Array | None]:
     """Return the bias for the weights and the bias that acted, for a column LABEL.COMPONENT.
 
-    They are one array for a static bias. The second is None if the file has rbias alone.
+    Both have the shape (n,) and the unit of the file. They are one array for a static bias. The
+    second is None if the file has rbias alone.
+
+    Args:
+        table: The rows of a COLVAR file.
+        opes: Labels of the actions that are OPES, whose rbias is refused.
+
+    Raises:
+        QuorumError: the column is missing, or is not the energy of a bias.
     """
     name = f"{label}.{component}" if label else component
     if (label and component in _OTHER_COMPONENTS) or (label in opes and component == "rbias"):

@@ -88,7 +88,10 @@ class PooledCurve:
 
     @cached_property
     def _columns_of_members(self) -> dict[int, Column]:
-        """By their place, the columns with members of which a fluctuation is made."""
+        """The committee columns, such as a dipole, that enter the observable's fluctuation formula.
+
+        The keys are their indices in the table. It is empty unless that is a dielectric constant.
+        """
         fluctuation = self.frames.fluctuation(self.observable.name)
         sources = [x.partition(",")[0] for x in fluctuation.sources.values()] if fluctuation else []
         return {
@@ -122,6 +125,10 @@ class PooledCurve:
         return own, own.mean(axis=1)
 
     def _energy_eV(self, variant: Variant) -> Array:
+        """Return the energy (n,), minus a constant, of the potential that a variant describes.
+
+        That is the members' mean, moved towards one member if the variant asks for it.
+        """
         mean = self._energies_eV[1]
         if not variant.share or variant.is_own:
             return mean
@@ -137,6 +144,7 @@ class PooledCurve:
         """
 
         def reduced(energy_eV: Array, x: float) -> Array:
+            """Return (U + PV)/kT of all frames at the scanned value `x`, with `energy_eV` as U."""
             kelvin, pressure_bar = self.scanned.state(x, self.frames)
             work_eV = (pressure_bar or 0.0) / EV_A3_BAR * self._volumes_A3
             return (energy_eV + work_eV) / thermal_energy_eV(kelvin)
@@ -163,7 +171,10 @@ class PooledCurve:
         return float(values[0]) + change, weights * (deviations - change)
 
     def _compute_frame_values(self, x: float, variant: Variant, weights: Array) -> Array:
-        """Return per-frame values (n,) whose average with these weights is the observable."""
+        """Return per-frame values (n,) whose average with these weights is the observable.
+
+        `weights` (n,) is the result of `self.weights(x, variant)`.
+        """
         fluctuation = self.frames.fluctuation(self.observable.name)
         if fluctuation is None:
             return _move_towards_member(*self.values, self.observable.committee, variant)
@@ -199,6 +210,7 @@ class PooledCurve:
         moments = condense(influences, run, direct=False)
 
         def influence(sums: Sums, length: int) -> tuple[Array, ...]:
+            """Return the contribution to the noise of each block of `length` frames."""
             return ((sums.a[:, 1] + moments.origin * sums.w[:, None]) * (n_frames**2 / length),)
 
         return squared_errors(moments, influence)[0]
@@ -218,7 +230,11 @@ class PooledCurve:
 def _move_towards_member(
     members: Array, mean: Array, committee: str | None, variant: Variant
 ) -> Array:
-    """Move the mean (n, …) of members (n, K, …) towards the member that a variant names."""
+    """Move the mean (n, …) of members (n, K, …) towards the member that a variant names.
+
+    `committee` is the kind of these members: "paired" with those of the potential, "independent",
+    or None. The mean is returned unchanged if the variant concerns another kind.
+    """
     if not variant.share or committee != ("independent" if variant.is_own else "paired"):
         return mean
     return np.asarray(mean + variant.share * (members[:, variant.member % members.shape[1]] - mean))

@@ -93,7 +93,11 @@ def column_of(table: Table, source: str) -> Column | None:
 
 
 def _with_unit(table: Table, source: str, quantity: str) -> Column | None:
-    """Find the column of a source that may state its unit, as "v_M,unit=debye" does."""
+    """Find the column of a source that may state its unit, as "v_M,unit=debye" does.
+
+    The column is returned with that unit; the result is None if the table lacks it. `quantity` is
+    `DIPOLE` or `POLARISABILITY`. Raises `QuorumError` if the column has another unit of its own.
+    """
     name, *units = re.split(r"\s*,\s*unit\s*=\s*", source, maxsplit=1)
     if (column := column_of(table, source)) or not (column := column_of(table, name)):
         return column
@@ -116,6 +120,13 @@ class Dielectric:
     def __init__(
         self, name: str, table: Table, steps: Integers, volumes_A3: Array, frames: CommitteeRun
     ) -> None:
+        """Read the dipole and any polarisability of all n frames from the columns of `table`.
+
+        Args:
+            name: The observable with its sources, such as "dielectric_tensor:c_M".
+            steps: Step of each frame, shape (n,), for messages.
+            frames: The member energies and the weights of the frames.
+        """
         self._is_tensor = name.startswith(TENSOR)
         self._steps, self._volumes_A3, self._frames = steps, volumes_A3, frames
         self._notes: list[str] = []
@@ -177,12 +188,22 @@ class Dielectric:
         return np.asarray(np.trace(tensors, axis1=-2, axis2=-1)[..., None] / 3)
 
     def _average_as_sampled(self, values: Array, committee: str | None = None) -> Reweighted:
-        """Average values under the potential that drove the run."""
+        """Average per-frame values (n, …) under the potential that drove the run.
+
+        With `committee="independent"`, their second axis holds the members of a property model.
+        """
         frames = self._frames
         options = {"kT_eV": frames.kT_eV, "weights": frames.weights, "committee": committee}
         return reweight(values, frames.driving_eV[:, None], method="cumulant", **options)  # type: ignore[arg-type]
 
     def _epsilon(self, covariances: Array, electronic_A3: Array, volumes_A3: Array) -> Array:
+        """Evaluate the formula for ε, giving the six components of the tensor or the constant.
+
+        Args:
+            covariances: Covariance matrices (…, 3, 3) of the dipole, in (e Å)².
+            electronic_A3: Mean polarisability, as `_components` returns it.
+            volumes_A3: Mean volume of the cell.
+        """
         of_dipoles_A3 = self._components(covariances) * (COULOMB_EV_A / self._frames.kT_eV)
         vacuum = self._components(np.eye(3))
         epsilon = vacuum + 4 * np.pi * (electronic_A3 + of_dipoles_A3) / volumes_A3
@@ -197,6 +218,7 @@ class Dielectric:
         lacking = np.diag(self._mean.sampling_error**2)
 
         def formula(means: Array, covariances: Array) -> Array:
+            """Compute ε from the moments of the variables: dipole, volume and polarisability."""
             return self._epsilon(covariances[:, :3, :3] + lacking, means[:, 4:], means[:, 3:4])
 
         return Response(variables, formula)
@@ -285,7 +307,15 @@ class Dielectric:
 
 
 def _with_own_members(result: Reweighted, own: Reweighted) -> Reweighted:
-    """Add the model error of `own`, which has the members of the properties and one potential."""
+    """Add the model error of the dipole and polarisability models to a dielectric constant.
+
+    Args:
+        result: ε with the members of the potential.
+        own: ε with the members of the property models, under one potential.
+
+    Returns:
+        `result` with the combined model error, and a member for each pair of members of the two.
+    """
     names = "model_error_uncorrected", "model_error_noise"
     errors = {x: np.hypot(np.nan_to_num(getattr(result, x)), getattr(own, x)) for x in names}
     parts = own.model_error, result.model_error, result.model_error_bound

@@ -83,6 +83,7 @@ def judge_displacements(recorded: Sequence[Displacements], steps: Integers) -> t
         return ()
 
     def count_steps(job: list[Displacements]) -> int:
+        """Count the averaged steps that a job's displacements span; at most 0 if they span none."""
         return job[0].interval * (len(job[0].select(steps)) - 1)
 
     longest = max(reversed(jobs), key=count_steps)

@@ -73,6 +73,7 @@ def vouch_for_settings(runs: list[Run], names: Collection[str]) -> list[Run]:
 
 
 def _vouch(run: Run, names: Collection[str]) -> Run:
+    """Return the run with its doubts on the settings in `names` (--harmless) turned into notes."""
     sampling = replace(run.sampling, harmless=(*run.sampling.harmless, *names))
     dropped = {*run.sampling.list_reasons()} - {*sampling.list_reasons()}
     vouched = [x for x in sampling.unsupported if x.make_reason() in dropped]
@@ -85,7 +86,11 @@ def _vouch(run: Run, names: Collection[str]) -> Run:
 
 
 def _check_settings(run: Run) -> Iterator[Reason]:
-    """Find the reasons that follow from the description of a run alone."""
+    """Yield the reasons against a run that follow from its settings, without a test of its data.
+
+    These are unsupported settings, a replay of frames, and Monte Carlo moves that came between the
+    energies of a row and its atoms.
+    """
     sampling = run.sampling
     yield from sampling.list_reasons()
     if sampling.is_replay:
@@ -104,7 +109,10 @@ def _check_settings(run: Run) -> Iterator[Reason]:
 
 
 def _check_rounding(run: Run) -> Reason | None:
-    """Find totals in single precision that were too coarse for swaps or exchanges."""
+    """Return a reason if energies in single precision were too coarse for swaps or exchanges.
+
+    That reason makes all averages invalid. A run without such moves gives None.
+    """
     if not (Trait.SWAPS in run.traits or run.exchange) or not len(run.steps):
         return None
     sample_eV = run.energies_eV[:_FEWEST_ROWS, :1]
@@ -112,7 +120,10 @@ def _check_rounding(run: Run) -> Reason | None:
 
 
 def _compare_cells(run: Run) -> Reason | None:
-    """Find a property of the cell that no replica changes, but that differs between them."""
+    """Return a reason if replicas differ in a property of the cell that no step changes, or None.
+
+    Exchanges then mix different systems, which makes all averages invalid.
+    """
     constants = {**run.sampling.cell_constants}
     columns = {f"the edge {edge} of the cell": x for edge, x in find_edges(run.table).items()}
     if volume := run.table.get(run.roles.volume):
@@ -137,7 +148,10 @@ def _compare_cells(run: Run) -> Reason | None:
 
 
 def _compare_stresses(run: Run) -> Reason | None:
-    """Find a barostat that disagrees with its state. Exchanges pass its error on to all states."""
+    """Return a reason if a barostat keeps another stress than the exchanges assume, or None.
+
+    Exchanges pass that error on to all states, which makes all averages invalid.
+    """
     for place, (kept_bar, expected_bar) in run.sampling.stresses_bar.items():
         if not math.isclose(kept_bar, expected_bar, rel_tol=_SAME_SETTING, abs_tol=_SAME_SETTING):
             fact = (
@@ -149,7 +163,7 @@ def _compare_stresses(run: Run) -> Reason | None:
 
 
 def _check_thermostat_and_barostat(run: Run) -> Run:
-    """Compare the fluctuations and the kinetic temperature with the stated ensemble."""
+    """Return the run with doubts if its fluctuations or temperature contradict its ensemble."""
     doubts: list[Reason | None] = [*run.doubts]
     if all(x.kind != Kind.WRONG_ENSEMBLE for x in run.doubts):  # such a doubt names the cause
         doubts.append(barostat_doubt(*work_ratio(run)))
@@ -163,7 +177,17 @@ def _check_thermostat_and_barostat(run: Run) -> Run:
 
 
 def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: float) -> Run:
-    """Find a temperature in the wrong unit, or of another run; `ratio` is the `heat_ratio`."""
+    """Compare the mean kinetic temperature with the stated one, to find a wrong unit or run.
+
+    Args:
+        column: The kinetic temperature in K.
+        ratio: The result of `heat_ratio`, whose standard error is `uncertainty`. A ratio near 1
+            confirms the stated temperature, even if the mean differs.
+
+    Returns:
+        The run, with a note for a small deviation, or with a doubt for a large one, which also
+        gives a warning. Heating by swap moves gives a doubt of its own.
+    """
     mean_K = column.values.mean()
     error_K = np.sqrt(float(variance_of_mean(column.values)))
     # held atoms lower the column, unless they have kept their initial velocities

@@ -187,7 +187,18 @@ _Contents = tuple[Table, tuple[str, ...], Array | None, tuple[str, ...], tuple[s
 def _read(
     path: PathLike, keys: str | None, every: int | None, units: str | None, atoms: FrameEvidence
 ) -> _Contents:
-    """Read the comments of all frames, and pass the frames on to `atoms`."""
+    """Read the numbers in the comment lines of all frames of an extended XYZ file.
+
+    Args:
+        keys: Keys of the member energies, separated by commas; None finds them by their name.
+        every: Steps between frames that state no step; None counts them one by one.
+        units: "metal" or "real" for a file of LAMMPS; None takes them from the files beside it.
+        atoms: Is given every frame, to collect what the rows of the atoms show.
+
+    Returns:
+        The table, the keys of the member energies, these energies (n, K) in eV or None without
+        members, notes for the user, and the names of the members.
+    """
     names, potentials = tuple[str, ...](), tuple[str, ...]()
     n_with_step = n_frames = n_atoms = 0
     notes = ["energies of extended XYZ are in eV, lengths in Å"]
@@ -269,7 +280,11 @@ def _read(
 
 
 def _lammps_energy_eV(path: PathLike, units: str | None) -> float:
-    """Return the unit in eV of the energies of LAMMPS's `dump extxyz`, which is that of its run."""
+    """Return the unit in eV of the energies of LAMMPS's `dump extxyz`, which is that of its run.
+
+    `units` is "metal" or "real"; with None, it is sought in the files beside `path`. Raises
+    `QuorumError` if it is not known.
+    """
     units = units or facts_beside(str(path)).units
     if units not in LAMMPS_UNITS:
         raise QuorumError(
@@ -286,7 +301,15 @@ def _numbers(text: str) -> Array:
 
 
 def _members(path: PathLike, pairs: Iterable[str], keys: str | None) -> tuple[str, ...]:
-    """Choose the keys of the member energies among those of the first frame."""
+    """Choose the keys of the member energies; the result is empty if there is no committee.
+
+    Args:
+        pairs: The keys in the comment line of the first frame.
+        keys: The user's choice, separated by commas; None finds the key by its name.
+
+    Raises:
+        QuorumError: a chosen key is missing, or several keys fit and none is chosen.
+    """
     ensembles = _list_ensemble_keys(pairs)
     names = (MEMBERS,) if MEMBERS in ensembles else ensembles
     if keys is not None:
@@ -303,7 +326,16 @@ def _list_ensemble_keys(pairs: Iterable[str]) -> tuple[str, ...]:
 
 
 def _with_reference(run: Run, reference: str | int | None) -> Run:
-    """Set the driving potential of a run, and compare it with the potential energy, if known."""
+    """Set the driving potential of a run, and compare it with the potential energy, if known.
+
+    Args:
+        reference: "mean", the index of a member, or the key of an energy. None stands for the
+            driving energy that `quorum score` wrote, or else for the mean.
+
+    Raises:
+        QuorumError: the driving potential is not known, or the mean or member does not follow the
+            potential energy.
+    """
     table, key = run.table, run.roles.driving
     if table.has(SCORED) and (
         reference is None or (reference == DRIVING and not table.has(DRIVING))
@@ -337,7 +369,11 @@ def _with_reference(run: Run, reference: str | int | None) -> Run:
 
 
 def _read_observers(path: PathLike, every: int | None) -> _Contents:
-    """Read observer0.out, observer1.out, … in a folder that lacks their run.in."""
+    """Read GPUMD's observer0.out, observer1.out, … in a folder that lacks their run.in.
+
+    Each file is one member, and the first drove the run. `path` is any of them, `every` is as in
+    `_find_row_stride`, and the result is as in `_read`.
+    """
     observers = list[Array]()
     while (file := Path(path).with_name(f"observer{len(observers)}.out")).exists():
         observers.append(tables.read_rows(file, "GPUMD")[1])
@@ -357,7 +393,16 @@ def _read_observers(path: PathLike, every: int | None) -> _Contents:
 
 
 def _find_row_stride(path: PathLike, energies_eV: Array, every: int | None) -> int:
-    """Return the steps between the rows of GPUMD, from those between the frames beside them."""
+    """Return the number of steps between two rows of GPUMD's observer files.
+
+    Args:
+        energies_eV: Potential energy (n,) in the rows, by which they are matched to frames.
+        every: Steps between the frames of observer0.xyz beside `path`, or between the rows if there
+            are no such frames. None gives 1.
+
+    Raises:
+        QuorumError: `every` gives no whole number of steps between rows.
+    """
     frames = Path(path).with_name("observer0.xyz")
     if every is None or not frames.is_file() or not frames.stat().st_size:
         return every or 1

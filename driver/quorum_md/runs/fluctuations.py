@@ -113,6 +113,7 @@ class Fluctuation(NamedTuple):
         """Return the observable divided by `divisor`, a number of atoms or molecules."""
 
         def build(run: Run, own: Fluctuation) -> Response:
+            """Build the response of the undivided observable, with its formula divided."""
             whole = self.build(run, own)
             return whole._replace(formula=lambda *moments: whole.formula(*moments) / divisor)
 
@@ -152,7 +153,11 @@ def converted(table: Table, name: str, kind: str) -> Array:
 
 
 def _volumes_A3(run: Run, name: str) -> Array | None:
-    """Return the volumes (n,) of a run at a known pressure; None at constant volume."""
+    """Return the volumes (n,) of a run at a known pressure; None at constant volume.
+
+    Raises `QuorumError` if the volume may change but is missing, or fluctuates at an unknown
+    pressure. `name` is the observable that needs it, for messages.
+    """
     table, volume = run.table, run.table.get(run.roles.volume)
     if volume is None and not run.constant_volume:
         add = table.how_to_add.format(run.roles.volume)
@@ -169,7 +174,10 @@ def _volumes_A3(run: Run, name: str) -> Array | None:
 
 
 def _free_volumes_A3(run: Run, name: str) -> Array:
-    """Return the volumes (n,); raises `QuorumError` unless the barostat moves all edges."""
+    """Return the volumes (n,); raises `QuorumError` unless the barostat moves all edges.
+
+    `name` is the observable that needs them, for messages.
+    """
     volumes_A3 = _volumes_A3(run, name)
     if volumes_A3 is None:
         raise QuorumError(
@@ -185,6 +193,10 @@ def _free_volumes_A3(run: Run, name: str) -> Array:
 
 
 def _check_classical(run: Run, name: str, column: str) -> None:
+    """Raise `QuorumError` for a path integral, as the observable `name` has a classical formula.
+
+    The message advises averaging `column` at several temperatures instead.
+    """
     if run.n_beads > 1:
         raise QuorumError(
             f"{run.table.path}: {name} from energy fluctuations is classical, but this run has "
@@ -193,21 +205,37 @@ def _check_classical(run: Run, name: str, column: str) -> None:
 
 
 def _heat_capacity(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the configurational heat capacity, var H/(kT)² in k_B.
+
+    At constant volume, H is the potential energy. `own` names the observable in messages.
+    """
     _check_classical(run, own.name, "potential")
     state = _volumes_A3(run, own.name), run.pressure_bar or 0.0
     return fluctuations.heat_response(run._get_whole_energies_eV(own.name), *state, run.kT_eV)
 
 
 def _compressibility(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the isothermal compressibility, var V/(kT ⟨V⟩).
+
+    It is in 1/GPa. `own` names the observable in messages.
+    """
     return fluctuations.compressibility(_free_volumes_A3(run, own.name), run.kT_eV)
 
 
 def _bulk_modulus(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the isothermal bulk modulus, kT ⟨V⟩/var V.
+
+    It is in GPa. `own` names the observable in messages.
+    """
     inverse = _compressibility(run, own)
     return inverse._replace(formula=lambda *moments: 1 / inverse.formula(*moments))
 
 
 def _thermal_expansion(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the volume's thermal expansion, cov(V, H)/(kT² ⟨V⟩).
+
+    It is in 1/K. `own` names the observable in messages.
+    """
     _check_classical(run, own.name, "volume")
     energies_eV = run._get_whole_energies_eV(own.name)
     state = _free_volumes_A3(run, own.name), run.pressure_bar or 0.0
@@ -215,6 +243,10 @@ def _thermal_expansion(run: Run, own: Fluctuation) -> Response:
 
 
 def _dielectric(run: Run, own: Fluctuation) -> Dielectric:
+    """Set up the dielectric constant or tensor of a run, from the sources in the name of `own`.
+
+    Raises `QuorumError` if the run lacks the volume or one of these sources.
+    """
     table, volume = run.table, run.roles.volume
     if not table.has(volume):
         word = own.name.partition(":")[0]
@@ -227,17 +259,32 @@ def _dielectric(run: Run, own: Fluctuation) -> Dielectric:
 
 
 def _dielectric_response(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the dielectric constant or tensor that `own` names."""
     return _dielectric(run, own).response()
 
 
 def _elastic_constants(run: Run, own: Fluctuation) -> Response:
+    """Build the variables and formula of the elastic constants in GPa, from box fluctuations.
+
+    `own` gives the symmetry of the crystal.
+    """
     return fluctuations.elastic_constants(_read_boxes_A(run, own), run.kT_eV, own.symmetry)
 
 
 def _refine_elastic_constants(
     result: Reweighted, noise: Array, run: Run, frames: CommitteeRun, own: Fluctuation
 ) -> Reweighted:
-    """Check the symmetry of elastic constants, and reduce their noise with the run's stresses."""
+    """Check the symmetry of elastic constants, and reduce their noise with the run's stresses.
+
+    A box that fluctuates with another symmetry makes the result invalid, or doubtful if that test
+    is itself uncertain. The stresses are used only if they belong to the averaged ensemble.
+
+    Args:
+        result: The constants from the fluctuations of the box.
+        noise: As in `_use_stress_estimate`.
+        frames: The member energies and frame weights of `run`.
+        own: The observable, which gives the symmetry.
+    """
     boxes = _read_boxes_A(run, own)
     driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
     if own.symmetry != "triclinic":
@@ -279,7 +326,16 @@ def _has_own_stress(run: Run, frames: CommitteeRun) -> bool:
 def _refine_modulus(
     result: Reweighted, noise: Array, run: Run, frames: CommitteeRun, own: Fluctuation
 ) -> Reweighted:
-    """Reduce the noise of a modulus with the run's pressures, and check the shape of the box."""
+    """Reduce the noise of a bulk modulus or compressibility with the run's pressures, if possible.
+
+    The result gets a doubt if the fixed shape of the box makes it too stiff, or may do so.
+
+    Args:
+        result: The value from the fluctuations of the volume.
+        noise: As in `_use_stress_estimate`.
+        frames: The member energies and frame weights of `run`.
+        own: The observable, which tells which of the two quantities it is.
+    """
     table, names = run.table, run.roles.pressures
     has_pressure = len(names) == 1 and _has_own_stress(run, frames)
     has_pressure = has_pressure and not np.ptp(frames.weights.values)
@@ -296,6 +352,7 @@ def _refine_modulus(
     driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
 
     def slope(pressures_bar: Array, power: int) -> Reweighted:
+        """Estimate −⟨V⟩ cov(P, V)/var V in GPa from pressures (n,), and raise it to `power`."""
         check_finite(table.path, run.steps, pressures_bar, "a pressure")
         pressures_GPa = pressures_bar[:, None] * BAR_GPA
         response = fluctuations.pressure_slope(volumes_A3, pressures_GPa, power)
@@ -320,7 +377,8 @@ def _use_stress_estimate(of_box: Reweighted, noise: Array, of_stress: Reweighted
     """Replace the estimate from box fluctuations by the less noisy one from the stress.
 
     The members keep their differences from the mean, as the box fluctuations give them. `noise` (K,
-    m) is the sampling error of these differences.
+    m) is the sampling error of these differences. The result gets a doubt if the two estimates
+    differ significantly.
     """
     change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
     verdict, reasons = of_box.verdict, of_box.reason_details
@@ -351,13 +409,20 @@ def _use_stress_estimate(of_box: Reweighted, noise: Array, of_stress: Reweighted
 
 
 def _is_significant(deviations: Array, scale: float, errors: Array) -> bool:
+    """Return whether any deviation exceeds both 10 % of `scale` and 4.5 of its standard errors."""
     return bool(
         (np.abs(deviations) > np.maximum(_ALLOWED_FRACTION * scale, _SIGMAS * errors)).any()
     )
 
 
 def _read_tensors(run: Run, columns: Sequence[str], vector: str, kind: str) -> Array | None:
-    """Read lower triangles (n, 3, 3) from six LAMMPS columns or an i-PI vector; None if missing."""
+    """Read the box or the stress of all frames as lower triangles (n, 3, 3); None if it is missing.
+
+    Args:
+        columns: Names of LAMMPS's six columns, in the order xx, yy, zz, xy, xz, yz.
+        vector: Name of i-PI's column with the same six numbers, which is preferred.
+        kind: "length" for a result in Å, or "pressure" for one in bar.
+    """
     table = run.table
     names = [vector] if table.has(vector) else columns
     if not all(map(table.has, names)):
@@ -370,12 +435,19 @@ def _read_tensors(run: Run, columns: Sequence[str], vector: str, kind: str) -> A
 
 
 def _name_keywords(run: Run, columns: Sequence[str], vector: str) -> str:
-    """Return the output keywords that make the engine of a run write a tensor."""
+    """Return the output keywords that make the engine of a run write a tensor, for messages.
+
+    These are the `columns` in lower case for LAMMPS, and otherwise `vector`, the name in i-PI.
+    """
     return " ".join(columns).lower() if run.roles.volume == "Volume" else vector
 
 
 def _read_boxes_A(run: Run, own: Fluctuation) -> Array:
-    """Return the boxes (n, 3, 3) in Å of a run whose barostat changes all lengths and angles."""
+    """Return the boxes (n, 3, 3) in Å, with LAMMPS's flips of a tilted box undone.
+
+    Raises `QuorumError` if the run lacks them, or unless its barostat changes all lengths and
+    angles. `own` names the observable in messages.
+    """
     from ..observables.unit_cell import flips
 
     table = run.table

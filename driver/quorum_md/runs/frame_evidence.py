@@ -43,6 +43,7 @@ class FrameEvidence:
     """Collects the kinetic energy and the changes of the elements, while frames are scanned."""
 
     def __init__(self, path: PathLike) -> None:
+        """Prepare to collect from the frames of the extended XYZ file `path`, which `add` takes."""
         self._reader = FrameReader(Trajectory(path))
         self._waiting: list[RawFrame] = []
         self._ends: list[RawFrame] = []  # the first and the last frame
@@ -140,6 +141,11 @@ class FrameEvidence:
         self._n_frames += len(frames)
 
     def _add_species(self, species: Any) -> None:
+        """Count each element's atoms in a chunk of frames, and those that became another element.
+
+        `species` (frames, atoms) holds the name of each atom, as bytes. The counts are stored for
+        `describe`.
+        """
         first = species[0] if self._last_species is None else self._last_species
         before = np.concatenate([[first], species[:-1]])
         has_changed = before != species
@@ -150,6 +156,12 @@ class FrameEvidence:
         self._last_species = species[-1]
 
     def _add_momenta(self, table: dict[str, Any]) -> None:
+        """Store the kinetic energies of a chunk of frames, and which degrees of freedom move.
+
+        The kinetic energy of the centre of mass is summed too. `table` has the per-atom arrays of
+        the chunk: "momenta" or GPUMD's "vel", and "masses" or "species". Without either of the last
+        two, nothing is stored.
+        """
         masses_Da = table.get("masses")
         if masses_Da is None:
             if "species" not in table:
@@ -170,7 +182,10 @@ class FrameEvidence:
 
 
 def _judge_set_points(run: Run) -> list[Reason]:
-    """Return a reason if the frames state another temperature than that of the run, or several."""
+    """List a reason if the frames state another temperature than the run's, or several pressures.
+
+    That reason makes all averages invalid. Otherwise the list is empty.
+    """
     temperatures = run.table.get(_TARGET_TEMPERATURE)
     pressures = run.table.get(_TARGET_PRESSURE)
     if (canonical := run.table.get(CANONICAL_KEY)) and canonical.values.any():

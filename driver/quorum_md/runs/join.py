@@ -140,7 +140,11 @@ def add_members_of_replicas(run: Run, files: Sequence[Members], driven_by: str |
 
 
 def _add_frames(run: Run, scored: Run) -> Run:
-    """Give a run the trajectory, warnings, member names and properties of its scored frames."""
+    """Give a run the trajectory, warnings, member names and properties of its scored frames.
+
+    `scored` is the file that `quorum score` wrote, read as a run with the same frames. Raises
+    `QuorumError` if it has another number of atoms or other volumes.
+    """
     path = scored.table.path
     if run.n_atoms not in (None, scored.n_atoms):
         raise QuorumError(
@@ -170,7 +174,18 @@ def _add_frames(run: Run, scored: Run) -> Run:
 def _trust_members(
     run: Run, energies_eV: Array, stated: str | int | Array | None, path: str
 ) -> Run:
-    """Give members to a run whose rows lack the energies of its frames."""
+    """Give members to a run whose rows lack the energies of its frames, so that none is checked.
+
+    The driving energy becomes the run's column of the potential energy.
+
+    Args:
+        energies_eV: The member energies, shape (n, K).
+        stated: The driving potential: "mean", the index of a member, or its energies (n,) in eV.
+        path: The file of the members, for messages.
+
+    Raises:
+        QuorumError: `stated` is None, or the run's energies contain a bias.
+    """
     if stated is None or any(bias.in_energies for bias in run.biases):
         raise QuorumError(
             f"{path}: no energy in {run.table.path} shows what drove the run; give --driven-by "
@@ -186,7 +201,20 @@ def _trust_members(
 def _compare_members(
     run: Run, energies_eV: Array, stated: str | int | Array | None, path: str
 ) -> Run:
-    """Give members to a run, one of which or whose mean must follow its potential energy."""
+    """Give members to a run, after checking that they follow its potential energy.
+
+    If their mean or one of them drove the run, all are shifted in each frame so that it equals the
+    run's energy.
+
+    Args:
+        energies_eV: The member energies, shape (n, K).
+        stated: The driving potential: "mean", the index of a member, the name of a column, or its
+            energies (n,) in eV. With None, the best fit among the mean and the members is taken.
+        path: The file of the members, for messages.
+
+    Raises:
+        QuorumError: the energies do not follow those of the run.
+    """
     driving_eV = reference_energies(run.energies_eV, run.reference)
     is_other = isinstance(stated, str) and stated != "mean"
     mean_eV = energies_eV.mean(axis=1)
@@ -221,7 +249,11 @@ def _compare_members(
 
 
 def _with_members(run: Run, energies_eV: Array, reference: str | int | Array) -> Run:
-    """Return a run with members (n, K), and with the name of its driving potential."""
+    """Return the run with the member energies (n, K), and with `reference` as driving potential.
+
+    `reference` is "mean", the index of a member, or energies (n,) in eV. Energies that follow the
+    members' mean closely are replaced by "mean".
+    """
     if isinstance(reference, np.ndarray):
         if np.std(energies_eV.mean(axis=1) - reference) > 0.1 * ALLOWED_KT * run.kT_eV:
             name = run.roles.driving

@@ -46,6 +46,11 @@ def read_members(path: PathLike, is_frames: bool, run: Run, unit: str, **options
 
 
 def _read_frames(path: PathLike, run: Run, **options: Any) -> Run:
+    """Read all frames of an extended XYZ file as a run, at the temperature of `run`.
+
+    Its members are not compared with its energy, and another kinetic temperature gives no warning.
+    `options` are further keywords of `extxyz.load_run`.
+    """
     with warnings.catch_warnings():  # its frames may be of several states
         warnings.filterwarnings("ignore", ".* averages to ", QuorumWarning)
         options |= {"temperature_K": run.temperature_K, "discard": 0, "is_compared": False}
@@ -53,7 +58,11 @@ def _read_frames(path: PathLike, run: Run, **options: Any) -> Run:
 
 
 def _list_rows(frames: Run, run: Run) -> Rows:
-    """Return the steps of frames as a run counts them."""
+    """Return the path, length and steps of `frames`, a file read as a run, for a join with `run`.
+
+    If the run's frames have times in place of steps, these are converted. The steps are None if the
+    frames were only counted.
+    """
     if Trait.TIMED_FRAMES in run.traits and run.timestep_fs and (time := frames.table.get("time")):
         steps = np.floor(time.values / run.timestep_fs + 0.4).astype(np.int64)
         return Rows(frames.table.path, len(steps), steps)
@@ -92,7 +101,18 @@ def join_column(
 
 
 def _read_colvar(run: Run, path: Path, column: str, given_fs: float | None) -> tuple[Table, Rows]:
-    """Return the rows of COLVAR at the steps of a run."""
+    """Read those rows of a COLVAR file that are at the steps of a run.
+
+    Args:
+        column: The wanted column, whose label identifies the PLUMED input with the unit of time.
+        given_fs: The time step that the user gave; None takes that of the run's PLUMED.
+
+    Returns:
+        The table of these rows, and their steps.
+
+    Raises:
+        QuorumError: the file mixes runs or does not fit this one, or the time step is not known.
+    """
     table, mixture = colvar.last_rows(path)
     if mixture:
         raise QuorumError(mixture)
@@ -105,7 +125,10 @@ def _read_colvar(run: Run, path: Path, column: str, given_fs: float | None) -> t
 
 
 def _find_steps(table: Table, timestep_fs: float | None) -> Rows:
-    """Return the rows of a table, with the steps that it states or that follow from its times."""
+    """Return the path, length and steps of a table; the steps are None without steps or times.
+
+    Times are converted with `timestep_fs`. Raises `QuorumError` if they have no unit.
+    """
     n_rows = len(table.columns[0].values)
     if step := table.get("step"):
         return Rows(table.path, n_rows, tables.whole_numbers(table.path, "step", step.values))
@@ -120,7 +143,10 @@ def _find_steps(table: Table, timestep_fs: float | None) -> Rows:
 
 
 def _has_steps_first(table: Table, run: Run) -> bool:
-    """Return whether a first column without a name has rising steps of a run, as in `fix print`."""
+    """Return whether the first column of a table has no name, and holds rising steps of the run.
+
+    LAMMPS's `fix print` is often used to write such a table.
+    """
     first = table.columns[0]
     if first.name != "column1" or len(table.columns) < 2 or not (np.diff(first.values) > 0).all():
         return False
@@ -129,7 +155,15 @@ def _has_steps_first(table: Table, run: Run) -> bool:
 
 
 def _add_role_of_fix(run: Run, identity: str, name: str) -> Run:
-    """Mark a column of `fix ave/time` as a mean over steps, unless the log shows otherwise."""
+    """Mark a column of `fix ave/time` as a mean over steps, unless the log shows otherwise.
+
+    A running or window average makes the average of the column invalid. A mean over a block of
+    steps makes it doubtful if frames are reweighted.
+
+    Args:
+        identity: The ID of the fix, whose command is sought in the run's log.
+        name: The name of the column in the run.
+    """
     pattern = re.compile(rf"fix\s+{re.escape(identity)}\s+\S+\s+ave/time\s+\S+\s+(\S+)(.*)")
     logs = filter(lambda x: Path(x).is_file(), run.table.files) if run.dump_facts else ()
     lines = (line for log in logs for line in tables.text_lines(log, "LAMMPS") if "$" not in line)

@@ -34,6 +34,7 @@ def state_in_words(*runs: Run) -> str:
     """Describe the state of a run, or the range of several, as "300 to 350 K and 1 GPa"."""
 
     def span(values: Sequence[float]) -> str:
+        """Format the range of values as "300 to 350", or as one number if they are equal."""
         return " to ".join(dict.fromkeys(f"{x:g}" for x in (min(values), max(values))))
 
     words = f"{span([run.temperature_K for run in runs])} K"
@@ -59,6 +60,7 @@ class OverlapGraph:
     """
 
     def __init__(self, runs: Sequence[Run]) -> None:
+        """Link the runs that are neighbours and overlap, nearest first, and find their groups."""
         self._runs = runs
         self._states = np.array([state_of(run) for run in runs])
         self._mean_eV = [run.energies_eV.mean(axis=1) for run in runs]
@@ -85,7 +87,7 @@ class OverlapGraph:
         return sorted(combinations(order, 2), key=lambda pair: distances[pair])
 
     def _are_neighbours(self, a: int, b: int) -> bool:
-        """True if no state lies between those of two runs.
+        """Return whether no sampled state lies between those of the runs with the indices `a`, `b`.
 
         Other overlaps prove nothing: a supercooled melt has the energy of a much hotter crystal.
         """
@@ -102,6 +104,7 @@ class OverlapGraph:
         """
 
         def reduced(k: int, state: Array) -> Array:
+            """Return (U + bias + PV)/kT of the frames of run `k`, at a `state` in K and bar."""
             work_eV = state[1] / EV_A3_BAR * self._volumes_A3[k]
             return np.asarray((self._sampled_eV[k] + work_eV) / thermal_energy_eV(state[0]))
 
@@ -151,6 +154,7 @@ class OverlapGraph:
         return Group(self.groups[best], notes)
 
     def _in_words(self, group: int) -> str:
+        """Describe the group with this index in words: "the runs at 300 to 350 K (FILE, …)"."""
         runs = [self._runs[k] for k in self.groups[group]]
         paths = [*dict.fromkeys(run.table.path for run in runs)]
         files = paths[0] if len(paths) == 1 else f"{paths[0]}, …"

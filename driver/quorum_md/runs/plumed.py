@@ -35,14 +35,23 @@ OF_REPLICAS = Entry(Support.UNSUPPORTED, "makes a bias depend on other replicas 
 
 
 def _make_rows(names: str, entry: Entry) -> dict[str, Entry]:
+    """Return rows of `ACTIONS` that give one entry to all `names`, which spaces separate."""
     return dict.fromkeys(names.split(), entry)
 
 
 def _make_unsupported(names: str, meaning: str) -> dict[str, Entry]:
+    """Return rows of `ACTIONS` for actions whose effect on sampling cannot be accounted for.
+
+    Spaces separate the `names`, and `meaning` says for messages what such an action does.
+    """
     return _make_rows(names, Entry(Support.UNSUPPORTED, meaning))
 
 
 def _make_harmless(names: str, meaning: str) -> dict[str, Entry]:
+    """Return rows of `ACTIONS` for actions that leave the sampled distribution as it is.
+
+    Spaces separate the `names`, and `meaning` says what such an action does.
+    """
     return _make_rows(names, Entry(Support.HARMLESS, meaning))
 
 
@@ -266,7 +275,11 @@ def read_facts(name: str, folder: Path) -> PlumedFacts:
 
 
 def _list_printed(actions: Sequence[Action], folder: Path) -> set[str]:
-    """Return the names of the columns that PRINT has written, if some action is unknown."""
+    """Return the column names in the headers of the files that PRINT has written in `folder`.
+
+    They serve only to tell whether an unknown action is a variable or a bias, so the set is empty
+    if all `actions` are known.
+    """
     if all(look_up(action.name) != UNKNOWN for action in actions):
         return set()
     files = (folder / x.keywords.get("FILE", "") for x in actions if x.name == "PRINT")
@@ -296,7 +309,11 @@ def is_frozen(action: Action, others: Sequence[Action], last_step: float = _NEVE
 
 
 def _scale_unit(text: str, default: float | None) -> float | None:
-    """Return a unit that is given as a multiple of PLUMED's default; None for another text."""
+    """Return the size of a unit that UNITS gives as a number, a multiple of PLUMED's default.
+
+    `default` is the size of that default, such as 1000 fs. The result is None if it is not known,
+    or if `text` is no positive number.
+    """
     try:
         factor = float(text)
     except ValueError:
@@ -329,7 +346,15 @@ def _select_relevant(actions: Sequence[Action], printed: Collection[str] = ()) -
 
 
 def _identify(action: Action, others: Sequence[Action], folder: Path) -> tuple[object, ...]:
-    """Return what determines the effect of an action. A file counts by its content."""
+    """Return the label, name and keywords that determine an action's effect, to compare inputs.
+
+    Keywords for output, and those with which a growing bias is continued, are left out. A file
+    counts by the hash of its content.
+
+    Args:
+        others: The actions of the same input, which tell whether the bias still grows.
+        folder: The folder of the run, in which files are sought.
+    """
     grows = look_up(action.name) in (GROWING, CONVERGING, MOVING) and not is_frozen(action, others)
     grows = grows or action.name.startswith("OPT_")
     keywords = {}

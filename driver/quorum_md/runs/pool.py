@@ -145,7 +145,15 @@ def pool_group(
 
 
 def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> Run:
-    """Pool runs at a `target` temperature in K and a pressure, whether they overlap or not."""
+    """Pool all given runs, whether they overlap or not, into one run with weighted frames.
+
+    Runs at one state are reweighted directly, and those at several states or in umbrella windows by
+    MBAR. A single run that is at the target already is returned as it is.
+
+    Args:
+        target: The temperature in K to which the frames are reweighted.
+        target_bar: The pressure to which they are reweighted; None at constant volume.
+    """
     first = runs[0]
     if len(runs) == 1 and (target, target_bar) == (first.temperature_K, first.pressure_bar):
         return first
@@ -160,6 +168,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
     biases = [run.bias_eV for run in runs if run.bias_eV is not None and len(runs) > 1]
 
     def enthalpy(pressure_bar: float) -> Array:
+        """Return U + PV (n,) in eV of all frames at a pressure, with the driving energy as U."""
         return driving_eV + pressure_bar / EV_A3_BAR * volume
 
     doubts = [doubt for run in runs for doubt in run.doubts]
@@ -219,7 +228,11 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
 
 
 def _check_links(runs: Sequence[Run]) -> Iterator[Reason]:
-    """Yield a reason for linked runs whose difference disagrees with their fluctuations."""
+    """Yield a reason for each pair of linked runs whose means contradict their fluctuations.
+
+    In the right ensemble, the fluctuations of energy and volume predict how much their means differ
+    between two neighbouring states.
+    """
     graph = OverlapGraph(runs)
     for a, b in graph.links:
         if state_of(runs[a]) == state_of(runs[b]):
@@ -239,7 +252,11 @@ def _check_links(runs: Sequence[Run]) -> Iterator[Reason]:
 
 
 def _pool_relaxations(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation | None:
-    """Return the relaxation of the states that dominate a pool, given the weight of each run."""
+    """Return the slow motions by which a pool is judged: those of its least relaxed state.
+
+    `weights` has the total weight of each run's frames. Only states with at least half of the
+    largest weight count. The result is None if none of these has a relaxation.
+    """
     totals = dict.fromkeys(map(state_of, runs), 0.0)
     for run, weight in zip(runs, weights, strict=True):
         totals[state_of(run)] += weight
@@ -259,6 +276,7 @@ def _advise_on_weights(runs: Sequence[Run], target_K: float, target_bar: float |
     kelvins, bars = {state_of(run)[0] for run in runs}, {state_of(run)[1] for run in runs}
 
     def span(values: set[float], factor: float, unit: str) -> str:
+        """Format the range of values times `factor` as "300 to 350 K", or as one number."""
         ends = dict.fromkeys(f"{factor * x:g}" for x in (min(values), max(values)))
         return f"{' to '.join(ends)} {unit}"
 

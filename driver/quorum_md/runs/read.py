@@ -154,7 +154,11 @@ def read_runs(request: Request) -> list[Run]:
 
 
 def _needs_join(kind: str, members: PathLike) -> bool:
-    """Return whether members are in a file that the reader of a run's program does not take."""
+    """Return whether the file `members` must be read separately, and joined to its run by steps.
+
+    This is so if the reader for `kind`, the run's format as `kind_of` names it, does not take such
+    a file.
+    """
     return kind not in ("LAMMPS", "i-PI") or kind_of(members) in ({"extxyz", "i-PI"} - {kind})
 
 
@@ -177,7 +181,7 @@ def _join_members(request: Request) -> list[Run]:
 
 
 def _with_input(request: Request) -> Request:
-    """Move an i-PI input from `files` to `input_path`."""
+    """Return the request with its file moved to `input_path`, if that is one XML input of i-PI."""
     if len(request.files) == 1 and Path(request.files[0]).suffix == ".xml":
         return replace(request, files=(), input_path=request.files[0])
     return request
@@ -282,6 +286,12 @@ def find_run() -> str:
 
 
 def _is_run(file: Path) -> bool:
+    """Return whether a file holds a run that `find_run` may choose; False if it cannot be read.
+
+    An input of i-PI counts if its output exists, a LAMMPS log if it shows signs of a run, and
+    extended XYZ if it has member energies. Records and the files of torch-sim and GPUMD always
+    count.
+    """
     with suppress(QuorumError):
         if file.suffix == ".xml":  # an input counts if its output exists
             inputs = read_ipi_input(file)

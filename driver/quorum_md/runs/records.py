@@ -109,7 +109,11 @@ def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
 
 
 def _doubt_unchecked_replicas(states: list[Run], folder: Path) -> list[Run]:
-    """Doubt an alloy without swaps whose replicas were never checked for equal chemical order."""
+    """Add a doubt to all states of an exchange, if it is of an alloy without swaps.
+
+    This is for records whose replicas were never checked for equal chemical order. `folder` is that
+    of the record; its logs give the number of elements.
+    """
     script = _read_script(folder, 0)
     n_types = max(script.n_types, len({*names_of_types(script)}))
     if n_types < 2 or Trait.SWAPS in states[0].traits:
@@ -123,6 +127,10 @@ def _doubt_unchecked_replicas(states: list[Run], folder: Path) -> list[Run]:
 
 
 def _read_script(folder: Path, state: int) -> Script:
+    """Read the LAMMPS settings of the state with this index from its log in a record's `folder`.
+
+    The script is empty if the log cannot be read, as when it was removed.
+    """
     try:
         return read_script_of_state(folder / LOG.format(state))
     except QuorumError:  # the logs were removed
@@ -130,7 +138,11 @@ def _read_script(folder: Path, state: int) -> Script:
 
 
 def _list_cell_constants(scripts: Sequence[Script]) -> dict[str, list[float]]:
-    """Return each cell property that the barostats conserve, with its value in each state."""
+    """Return each cell property that the barostats conserve, with its value in each state.
+
+    `scripts` are the LAMMPS settings of the states. The result is empty if no barostat moves the
+    cell, if the states move it differently, or if no log states the cell.
+    """
     motions = [describe_cell_motion(x) for x in scripts]
     cells_A = [np.array(x.cell_A) for x in scripts if x.cell_A]
     if not motions[0].free or any(x != motions[0] for x in motions):
@@ -142,7 +154,12 @@ def _list_cell_constants(scripts: Sequence[Script]) -> dict[str, list[float]]:
 
 
 def _list_stresses_bar(scripts: Sequence[Script], states: Sequence[Run]) -> dict[str, list[float]]:
-    """Return `Sampling.stresses_bar`. A log that begins with a restart file has no units."""
+    """Return the stress that each barostat keeps and the stress that the exchanges assume.
+
+    The pairs are keyed by their place, as "on x in state 1". `scripts` are the LAMMPS settings of
+    the `states`. A log that begins with a restart file has no units, so the units that agree best
+    are assumed.
+    """
     stresses_bar = {}
     for state, (script, run) in enumerate(zip(scripts, states, strict=True)):
         for fix in script.fixes.values():
@@ -248,6 +265,10 @@ def open_record(path: PathLike) -> Iterator[h5py.File]:
 
 
 def _write_run(group: h5py.Group, run: Run) -> None:
+    """Write the settings of a run as attributes of an HDF5 group, and its frames as datasets.
+
+    Columns with a "/" in their name are left out.
+    """
     for name in ("temperature_K", "n_beads", "checked", "exchange", "damped"):
         group.attrs[name] = getattr(run, name)
     group.attrs["pressure_bar"] = np.nan if run.pressure_bar is None else run.pressure_bar
@@ -312,11 +333,17 @@ def write_dataset(group: h5py.Group, name: str, values: NDArray[Any], unit: str)
 
 
 def _read_swaps(table: h5py.Dataset) -> SwapHistory:
+    """Read a history of swaps from a dataset with the columns step, replica and one per element."""
     steps, replicas = table[:, :2].T.astype(np.int64)
     return SwapHistory(tuple(map(str, table.attrs["elements"])), steps, replicas, table[:, 2:])
 
 
 def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
+    """Read one run from its HDF5 group in the record `path`, without discarding any frames.
+
+    `name` is the name of the group, such as "0", for messages. Raises `QuorumError` if the energies
+    are not finite, or differ in length from the steps.
+    """
     steps = group["step"][()].astype(np.int64)
     energies = group["member_energies"][()].astype(float)
     driving = group["driving_energy"][()].astype(float)
@@ -330,6 +357,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
     attributes = group.attrs
 
     def texts(key: str) -> tuple[str, ...]:
+        """Return the strings in an attribute of the group; none if it is missing."""
         return tuple(map(str, attributes.get(key, ())))
 
     roles: Any = {key: texts(key) for key in _LISTED_ROLES.split()}

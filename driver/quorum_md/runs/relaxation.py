@@ -81,9 +81,11 @@ def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> 
 
 
 def _measure_noise(squares: Array) -> float:
-    """Return the error of the difference between means over three and four sixteenths of a series.
+    """Estimate the standard error of the growth of a mean square displacement, `squares` (n,).
 
-    It comes from the steps between neighbouring parts, to which a steady growth adds nothing.
+    The growth is the difference between means over three and over four sixteenths of the series.
+    Its error comes from the steps between neighbouring parts, to which a steady growth adds
+    nothing.
     """
     steps = np.diff([part.mean() for part in np.array_split(squares, 16)])
     return float(np.sqrt(steps.var(ddof=1) / 2 * (1 / 3 + 1 / 4)))
@@ -100,6 +102,7 @@ def typical_motions(
     """
 
     def rank(motions: tuple[Motion, ...]) -> tuple[float, bool]:
+        """Return a replica's sort key: its slowest creep, then whether its motions are known."""
         least = min((x.moved for x in motions if x.state == "creeps"), default=math.inf)
         return least, bool(motions) and all(x.state != "unknown" for x in motions)
 
@@ -219,7 +222,11 @@ class Relaxation(Restorable):
         return doubted(replace(result, reason_details=others), reason)
 
     def _shortfalls(self, is_of_cell: bool) -> Iterator[Reason]:
-        """Yield a reason for each failed test: correlation, transient, diffusion and swaps."""
+        """Yield a reason for each failed test: correlation, transient, diffusion and swaps.
+
+        The `shortfall` of a reason is the factor by which the run misses that limit. `is_of_cell`
+        is True for a function of the cell, which needs fewer swaps.
+        """
         limit = _MIN_FRAMES_OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL
         if self.independent < limit:
             fact = (
@@ -254,7 +261,10 @@ class Relaxation(Restorable):
             yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
     def _unseen(self, frames: float, limit: float) -> Iterator[Reason]:
-        """Yield a reason if the atoms' motion is unknown and independent `frames` are too few."""
+        """Yield a reason if a run does not show how its atoms move, and is too short to be trusted.
+
+        It is too short if `frames`, its number of independent frames, is below `limit`.
+        """
         if not self.shows_motion and frames < limit:
             fact = (
                 f"there are {frames:.0f} independent frames, and a run that does not show whether "
@@ -267,7 +277,9 @@ class Relaxation(Restorable):
 def _widen_errors(result: _Judged, n_independent: float) -> _Judged:
     """Widen the sampling errors of an average over a short run, by 40 % at most.
 
-    The runs that pass the limits narrowly are those that underestimate their correlation time.
+    The runs that pass the limits narrowly are those that underestimate their correlation time. Free
+    energies are returned unchanged, and so is an average with `n_independent` of 100 frames or
+    more.
     """
     if isinstance(result, FreeEnergies) or n_independent >= _LONG:
         return result
@@ -306,6 +318,7 @@ def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
     """
 
     def rank(state: tuple[float, Relaxation]) -> tuple[float, bool, float]:
+        """Return a state's sort key: its largest shortfall, then uncounted swaps, then weight."""
         weight, own = state
         shortfall = max((x.shortfall for x in own._shortfalls(False)), default=0.0)
         return shortfall, own.lacks_counts, weight

@@ -130,9 +130,11 @@ class Run(Restorable):
     named_trajectories: tuple[str, ...] = ()  # files of positions that only its log or input names
 
     def __setstate__(self, state: dict[str, Any]) -> None:
+        """Restore a pickled run, converting the fields of an earlier layout."""
         super().__setstate__(convert_run(state))
 
     def __repr__(self) -> str:
+        """Name the file, the numbers of frames and members, and the temperature."""
         n_frames, n_members = self.energies_eV.shape
         sizes = f"{n_frames} frames" + (f" of {n_members} members" if n_members > 1 else "")
         return f"<Run {os.path.basename(self.table.path)}: {sizes} at {self.temperature_K:g} K>"
@@ -169,7 +171,10 @@ class Run(Restorable):
         return self.energies_eV
 
     def _get_whole_energies_eV(self, purpose: str) -> Array:
-        """Return `energies_eV`; raises `QuorumError` if the Boltzmann factor has a further term."""
+        """Return the member energies (n, K) for `purpose`, which names what needs them.
+
+        Raises `QuorumError` if the potential energy is not known, or lacks a bias that acted.
+        """
         self.require_energy(purpose)
         for bias in (x for x in self.biases if not x.in_energies):
             take_off = f"take it off with --bias {bias.option}, or " if bias.column else ""
@@ -355,6 +360,7 @@ class Run(Restorable):
         return bool(rest.std() < 0.05 * values.std())
 
     def _estimate(self, average: Any, observable: Observable, method: str, order: int) -> Any:
+        """Check an observable's values, and pass them to `average`, a function like `reweight`."""
         name, values = f"column {observable.name}", observable.values
         members = self.energies_eV.shape[1:] if observable.committee == "paired" else ()
         is_of_all = self.is_of_bulk(observable) or observable.name.partition(":")[0] in _PAIR_NAMES
@@ -380,7 +386,7 @@ class Run(Restorable):
             raise QuorumError(f"{self.table.path}: {error}") from error
 
     def _get_liquid_volumes(self) -> Array | None:
-        """Return the volumes (n,) if the run shows a liquid, and has them in every frame."""
+        """Return the volumes (n,) if the run shows a liquid and has all of them; else None."""
         volume = self.table.get(self.roles.volume)
         is_liquid = self.relaxation and self.relaxation.is_liquid
         return volume.values if is_liquid and volume and np.isfinite(volume.values).all() else None
@@ -525,7 +531,7 @@ class Run(Restorable):
         return (has_forces and (holds or not share)) or (holds and not share)
 
     def _written_eV(self) -> Array:
-        """Return the potential energy (n,) as the run wrote it, with any bias removed later."""
+        """Return the potential energy (n,) as the run wrote it, before any bias was subtracted."""
         column = self.table.get(self.roles.driving)
         if column and (unit_eV := self.unit_eV(column)):
             return unit_eV * column.values

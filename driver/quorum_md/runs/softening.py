@@ -64,7 +64,12 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
 def _add_soft(
     run: _Crystal, committee: CommitteeRun, result: Reweighted, soft: list[int]
 ) -> Reweighted:
-    """Add a doubt that names the `soft` members, merged with any doubt on far members."""
+    """Return the result with a doubt that the crystal may soften or melt under the `soft` members.
+
+    `soft` are indices of members. Those that have a run of their own, or that a doubt on far
+    members names already, are skipped; if none is left, the result is unchanged. Otherwise the two
+    doubts are merged.
+    """
     members = [k for k in soft if k not in committee.own_runs]
     earlier = [x for x in result.reason_details if x.kind == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
@@ -113,7 +118,11 @@ def find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted
 
 
 def _may_soften(run: _Crystal, result: Reweighted) -> bool:
-    """True if members are expanded in a large box that may be solid, and melting would matter."""
+    """Return whether a softening or melting under some member could spoil the average `result`.
+
+    That needs a large box that is not known to be liquid, members whose averages come from an
+    expansion, and a model error that is not already far larger than the effect of melting.
+    """
     n_atoms = run.n_atoms or 0
     is_liquid = bool(run.relaxation and run.relaxation.is_liquid)
     if is_liquid or n_atoms < FEWEST_ATOMS or result.n_members < 2 or is_exact(result):
@@ -123,7 +132,10 @@ def _may_soften(run: _Crystal, result: Reweighted) -> bool:
 
 
 def _read_changing_volumes_A3(run: _Crystal, rows: slice) -> Array | None:
-    """Return the volumes (n,) in some rows; None unless the run shows those of a barostat."""
+    """Return the volumes (n,) in the selected rows, if a barostat changed them.
+
+    The result is None if the volume is constant, is not finite, or has no column with a known unit.
+    """
     volume = run.table.get(run.roles.volume)
     if run.constant_volume or not (volume and volume.unit and ipi_unit("volume", volume.unit)):
         return None
@@ -136,8 +148,10 @@ def _estimate_gains_kB(
 ) -> Array:
     """Return the entropy per atom (K,) by which each member brings a crystal nearer to melting.
 
-    `h` (n, K) are the members' energies less the sampled one, over kT. Their parts along the volume
-    and the enthalpy change the entropy to first order. The rest may favour the melt at any sign.
+    `h` (n, K) are the members' energies minus the sampled one, over kT. Their parts along the
+    volume and the enthalpy change the entropy to first order. The rest may favour the melt at any
+    sign. `enthalpies_kT` (n,) are those of the driving potential, and `volumes_A3` (n,) is None at
+    constant volume.
     """
     columns = np.column_stack([enthalpies_kT, h])
     columns = columns - columns.mean(axis=0)
@@ -152,7 +166,12 @@ def _estimate_gains_kB(
 
 
 def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
-    """Return the entropy per atom that a crystal may gain before it melts."""
+    """Estimate the entropy per atom that a crystal may gain before it melts.
+
+    It is interpolated from the fluctuations of `volumes_A3` (n,). If these are None, it follows
+    from the amplitude of the vibrations, which is taken to be that near melting if the run does not
+    show it.
+    """
     if volumes_A3 is not None:
         margins_kB = _MARGINS_BY_SOFTNESS_KB
         warmth = float((run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2)
@@ -164,13 +183,16 @@ def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
 
 
 def _list_amplitudes2(run: _Crystal) -> list[float]:
-    """Return `Motion.amplitude2` of the elements that vibrate, as far as the run shows it."""
+    """List the mean square displacement of each vibrating element, in squared atomic spacings.
+
+    The list is empty if the run does not show any.
+    """
     motions = run.relaxation.motions if run.relaxation else ()
     return [x.amplitude2 for x in motions if x.state == "vibrates" and x.amplitude2]
 
 
 def _remove_line(columns: Array, variable: Array) -> Array:
-    """Return columns (n, m) less their parts that follow a variable (n,)."""
+    """Subtract from columns (n, m) their least-squares lines in a variable (n,), keeping means."""
     centred = variable - variable.mean()
     slopes = centred @ columns / max(centred @ centred, 1e-300)
     return np.asarray(columns - np.outer(centred, slopes))

@@ -76,7 +76,17 @@ class Stages(Restorable):
             self._find_places(path, is_shared=True)
 
     def _find_places(self, path: str, is_shared: bool) -> list[range]:
-        """Return the index ranges of the averaged stages' frames; empty if all may be read."""
+        """Return the index ranges of those frames in a file that the averaged stages wrote.
+
+        The list is empty if the whole file may be read.
+
+        Args:
+            is_shared: True if the file is given for several runs. It is then not taken for one that
+                the user has cut down to the frames of this run.
+
+        Raises:
+            QuorumError: the file is of another run, or its averaged frames cannot be identified.
+        """
         own = [stage for stage in self.stages if stage.is_averaged][-1]
         named = self._find_writers(path)
         writers = named or [x for x in self.stages if x.has_dump] or [*self.stages]
@@ -197,7 +207,10 @@ class DumpSteps(Restorable):
         return kept
 
     def _find_foreign_step(self, path: str) -> int | None:
-        """Return the step in the name of a file of one frame, if the run has not written it."""
+        """Return the step in the name of a file of one frame, if this run has not written it.
+
+        The result is None if it has, or if the name fits no dump with a file for each frame.
+        """
         step = None
         for name in find_names(path, self.by_file):
             before, star, after = map(re.escape, split_path(name)[-1].partition("*"))
@@ -210,7 +223,8 @@ class DumpSteps(Restorable):
     def _skip_earlier_frames(self, file: Trajectory, averaged: Integers) -> Trajectory:
         """Cut the frames before the run's first one from a dump to which it has appended.
 
-        Readers drop the other earlier frames, whose steps the run repeats.
+        Readers drop the other earlier frames, whose steps the run repeats. A warning is given if
+        frames are cut within the range of `averaged`, the steps (n,) of the averaged rows.
         """
         names = [name for name in find_names(file.path, self.by_file) if "*" not in name]
         first = min((span.start for name in names for span in self.by_file[name]), default=0)

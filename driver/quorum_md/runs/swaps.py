@@ -60,6 +60,7 @@ class SwapHistory(Restorable):
         is_during = (steps.min() < self.steps) & (self.steps <= steps.max())
 
         def along(replica: int) -> Turnover:
+            """Return one replica's least swapped element, with its swaps per atom."""
             sums = self.per_atom[is_during & (self.replicas == replica)].sum(axis=0)
             return min(map(Turnover, sums.tolist(), self.elements))
 

@@ -62,7 +62,16 @@ def load_run(path: PathLike, temperature_K: float | None, discard: str | float) 
 def _list_kinetic_columns(
     arrays: dict[str, Recorded], steps: Integers, n_atoms: int | None, kelvin: float
 ) -> list[Column]:
-    """Return the kinetic energy and the temperature; none unless every row has them."""
+    """Return the columns of kinetic energy and temperature; none unless known at all `steps`.
+
+    The kinetic energy is the recorded one, or follows from velocities and masses. The temperature
+    also needs `n_atoms` of at least 2.
+
+    Args:
+        arrays: The arrays of the trajectory, by name.
+        kelvin: The stated temperature. Of 3N and 3N − 3 degrees of freedom, the number that comes
+            nearer to it is used.
+    """
     kinetic_eV: Array | None = arrays[_KINETIC].select(steps) if _KINETIC in arrays else None
     if kinetic_eV is None and {"velocities", "masses"} <= arrays.keys():
         velocities, masses_Da = arrays["velocities"].select(steps), arrays["masses"].hold(steps)
