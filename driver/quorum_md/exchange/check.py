@@ -43,7 +43,12 @@ def try_states(file: RemdFile) -> str:
 
 
 def _rehearse_some(file: RemdFile) -> Judgement | QuorumError:
-    """Try the scripts in states 0, 1 and the last; return the judgement or LAMMPS's error."""
+    """Try the scripts of a run.toml in states 0, 1 and the last, on one rank and without steps.
+
+    Returns the judgement of whether exchanges are valid, or the error if the states cannot be
+    loaded. If there are no doubts, the potential of state 0 is also probed, which may warn or
+    raise.
+    """
     from mpi4py import MPI
 
     lammps = replace(file.settings.lammps, ranks_per_replica=1)

@@ -137,7 +137,13 @@ def _format_data(atoms: Atoms, elements: list[str]) -> bytes:
 def _write_dynamics(
     atoms: Atoms, timestep_fs: float | None, pressure_GPa: float | None, n_trials: int
 ) -> str:
-    """Return the script of Langevin dynamics, with a barostat and with swaps if they are wanted."""
+    """Return the LAMMPS script of Langevin dynamics, with a barostat and swaps if they are wanted.
+
+    Args:
+        timestep_fs: None chooses it by the lightest atom, up to 2 fs.
+        pressure_GPa: None keeps the volume; any number adds a barostat at the state's pressure.
+        n_trials: swap trials every ten steps. There are none with 0, or with a single element.
+    """
     usual_fs = min(_STEP_OF_HYDROGEN_FS * math.sqrt(atoms.get_masses().min()), _LONGEST_STEP_FS)
     timestep_ps = 1e-3 * (timestep_fs or round(usual_fs, 1))
     move = "nve"
@@ -157,7 +163,12 @@ def _write_dynamics(
 
 
 def _check_folder(root: Path, files: Mapping[str, bytes], states: Mapping[str, Any]) -> None:
-    """Raise `QuorumError` if a run has begun in a folder with other files or states than these."""
+    """Raise `QuorumError` if a run has begun in the folder *root* with other files or states.
+
+    Args:
+        files: the content that the data file and the scripts must have, by file name.
+        states: the table [state] that run.toml must have.
+    """
     if not ((root / "run.toml").is_file() and any(root.glob("*/checkpoints/*"))):
         return
     if (earlier := tomllib.loads(read_text(root / "run.toml", "TOML")).get("state")) != states:
@@ -171,7 +182,10 @@ def _check_folder(root: Path, files: Mapping[str, bytes], states: Mapping[str, A
 
 
 def _run_file(path: Path, ranks: int) -> list[Run]:
-    """Begin or resume a run file in processes of its own, and read its record."""
+    """Begin or resume the run.toml *path* on *ranks* MPI ranks, and return a run for each state.
+
+    A stopped run raises `UnfinishedError`, and a failed one `QuorumError`.
+    """
     file = read_remd(str(path))
     plugin.build()
     has_begun = any(file.folder.glob("checkpoints/*")) or (file.folder / "surrogate").is_dir()
@@ -179,6 +193,7 @@ def _run_file(path: Path, ranks: int) -> list[Run]:
     output = path.with_name("output.txt")
 
     def count_attempts() -> int:
+        """Return the number of completed attempts that the output reports; 0 if it has none yet."""
         return max(map(int, _ATTEMPTS.findall(output.read_bytes())), default=0)
 
     process = start([*QUORUM, *words], path.parent, output.name, ranks)

@@ -46,7 +46,7 @@ VARIABLES = ("temperature", "pressure", "replica", "replicas", "seed", "chain_se
 
 
 def check_variable(name: str) -> None:
-    """Raise `QuorumError` for a name that LAMMPS does not allow, or that is set already."""
+    """Raise `QuorumError` if LAMMPS forbids a variable's name, or `quorum remd` sets it itself."""
     if name in VARIABLES:
         raise QuorumError(f"variables: {name} is set for every state by quorum remd; leave it out")
     if not re.fullmatch(r"\w+", name):
@@ -66,6 +66,7 @@ class States:
     variables: dict[str, tuple[float, ...]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
+        """Make the ladder if its ends are given, and raise `QuorumError` for invalid states."""
         ends = (self.lowest_K, self.highest_K, self.n)
         if bool(self.temperatures_K) == any(ends) or (any(ends) and not all(ends)):
             raise QuorumError(
@@ -113,6 +114,7 @@ class Lammps:
     members: str = ""
 
     def __post_init__(self) -> None:
+        """Check the ranks and the names of the variables, and expand ``~`` in their values."""
         at_least("ranks_per_replica", self.ranks_per_replica)
         for name, value in self.variables.items():
             check_variable(name)
@@ -143,11 +145,13 @@ class _PotentialTable:
             self.make_table()  # this checks the keys
 
     def make_table(self, elements: tuple[str, ...] = ()) -> PotentialTable:
+        """Return these keys as the general `PotentialTable`, with the *elements* of the types."""
         keys = {key: value for key, value in vars(self).items() if key != "surrogate"}
         return PotentialTable(**keys, elements=elements)
 
     @property
     def is_given(self) -> bool:
+        """Whether any key of [potential] other than `surrogate` differs from its default."""
         keys = (key for key in fields(self) if key.name != "surrogate")
         return any(getattr(self, key.name) != key.default for key in keys)
 
@@ -224,6 +228,7 @@ class RemdInput:
     )
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for too few or too many states, or if `steps` is missing."""
         n = len(self.states.temperatures_K)
         if n < 2 and not self.potential.surrogate:
             fact = f"got {n}, expected two or more states to exchange"
@@ -375,7 +380,7 @@ def potential_of(file: RemdFile) -> ForceField | None:
 
 
 def list_before_box(file: RemdFile) -> list[str]:
-    """List the commands that a restart file does not keep, and that must precede reading it."""
+    """List the LAMMPS commands that restart files lose, and that must run before one is read."""
     if potential := potential_of(file):
         return potential.early
     lines = script_lines(file, "structure")
@@ -408,7 +413,7 @@ def script_identity(file: RemdFile) -> dict[str, str]:
 
 
 def biases_of(file: RemdFile) -> str:
-    """List the fixes that add to the potential energy, as text: "fix ID (style), …"."""
+    """List the script's biases and springs as text, "fix ID (style), …"; "" if there are none."""
     commands = (line.words for line in script_lines(file))
     fixes = [words for words in commands if words[0] == "fix" and len(words) > 3]
     return ", ".join(f"fix {w[1]} ({w[3]})" for w in fixes if w[3] in _SPRINGS | _BIASES)
@@ -438,7 +443,7 @@ def members_of(members: str, lines: list[list[str]]) -> str:
 
 
 def _written(line: scripts.Line) -> Iterator[tuple[str, str]]:
-    """Yield the name of each file that a command writes, with the word before the name."""
+    """Yield the name of each file that a LAMMPS command writes, with the word before the name."""
     words = line.words
     kind = f"fix {words[3]}" if words[0] == "fix" and len(words) > 3 else words[0]
     place = _WRITTEN.get("fix ave" if kind.startswith("fix ave/") else kind, ())
@@ -452,7 +457,7 @@ def _written(line: scripts.Line) -> Iterator[tuple[str, str]]:
 
 
 def _fill(text: str, values: dict[str, str]) -> str:
-    """Put the values of variables into a text, and remove its quotes."""
+    """Put the *values* of LAMMPS variables into a text, and remove the quotes at its ends."""
     return scripts.substitute(text, values).strip("\"'")
 
 
@@ -523,6 +528,11 @@ class StateScript:
         yield from self._bias_problems(line)
 
     def _fix_problems(self, words: list[str]) -> Iterator[str]:
+        """Yield a sentence for each way in which a fix would spoil the exchanges.
+
+        *words* are those of its `fix` command. Its energy may be missing or lag by a step, or it
+        may keep noise that is not exchanged. `check_scripts` refuses the run for any of these.
+        """
         kind = words[3]
         text = " ".join(words[4:])
         if kind == "plumed" and self._applies_bias(words):
@@ -547,7 +557,7 @@ class StateScript:
             )
 
     def _applies_bias(self, words: list[str]) -> bool:
-        """Return whether the input of a `fix plumed` has a bias in some state."""
+        """Return whether the `fix plumed` with these *words* applies a bias in any state."""
         named = [name for key, name in pairwise(words) if key == "plumedfile"]
         names = (x for name in named for x in self.in_states(name))
         return any(read_facts(name, self.file.place("")).biases for name in names)
@@ -574,7 +584,12 @@ class StateScript:
         return names if all(self.file.place(name).is_file() for name in names) else []
 
     def _bias_problems(self, line: scripts.Line) -> Iterator[str]:
-        """Yield problems of PLUMED inputs: output that states share, actions that count trials."""
+        """Yield a sentence for each way in which a PLUMED input would spoil the exchanges.
+
+        It may need the PLUMED kernel, which takes trials for steps, overwrite its output at
+        checkpoints, or share an output file between states. Commands other than `fix quorum/bias`
+        yield nothing.
+        """
         printed = dict[str, int]()  # the first state that prints to each file
         anew = ["RESTART", "NO"]
         for s, name in enumerate(self.bias_inputs(line)):

@@ -123,7 +123,11 @@ def seed_of(seed: int, state: int, attempt: int) -> int:
 
 
 def _find_swap_pairs(commands: list[list[str]]) -> dict[str, tuple[int, ...]]:
-    """Map the ID of each `fix atom/swap` to its two types; empty unless all are numbers."""
+    """Map the ID of each `fix atom/swap` to its two atom types.
+
+    *commands* has the words of each command of the script. The result is empty if any of these
+    types is not written as a number.
+    """
     fixes = (words for words in commands if words[3:4] == ["atom/swap"] and "types" in words)
     pairs = {words[1]: words[words.index("types") + 1 :][:2] for words in fixes}
     if not all(word.isdecimal() for pair in pairs.values() for word in pair):
@@ -145,7 +149,11 @@ def _shift_held_atoms(replica: Replica) -> None:
 
 
 def _allows_threads(layout: Layout) -> bool:
-    """Return whether the states of a rank may get a thread and a communicator each."""
+    """Return whether the states of a rank may get a thread and a communicator each.
+
+    This needs several states on one rank (at most `_MOST_THREADS`), the environment variable `JOB`,
+    and an MPI that supports threads.
+    """
     from mpi4py import MPI
 
     is_several = layout.group.size == 1 and 1 < len(layout.own) <= _MOST_THREADS
@@ -232,7 +240,8 @@ class LammpsStates:
         """Try the script on copies of the states, and judge whether exchanges would be valid.
 
         Args:
-            checkpoint: folder with the restart files that were written after *attempt*.
+            checkpoint: folder with the restart files.
+            attempt: number of exchange attempts that were done when these were written.
 
         Returns:
             The judgement, or the error with which a trial failed.
@@ -246,13 +255,24 @@ class LammpsStates:
         return self._judge(own, attempt)
 
     def judge_built(self, attempt: int) -> Judgement:
-        """Judge the run's own instances after *attempt*, for scripts that fail `rehearse`."""
+        """Judge from the run's own LAMMPS instances whether exchanges are valid.
+
+        This serves scripts that fail `rehearse`. *attempt* is the number of attempts that are done.
+        """
         judgement = self._judge({s: observe(x) for s, x in self.replicas.items()}, attempt)
         assert isinstance(judgement, Judgement)
         return judgement
 
     def _judge(self, own: Mapping[int, Any], attempt: int) -> Judgement | QuorumError:
-        """Gather the observations of all ranks, judge them on rank 0, and share the result."""
+        """Gather the observations of all ranks, judge them on rank 0, and share the result.
+
+        Args:
+            own: the `Observation` of each state of this rank, or its error, by the state's number.
+            attempt: number of exchange attempts that are done; 0 for a new run.
+
+        Returns:
+            The judgement, or the first error if any state has one.
+        """
         parts = self.world.gather(own if self.layout.is_root else {})
         result = None
         if self.world.rank == 0:
@@ -262,17 +282,21 @@ class LammpsStates:
         return self.world.bcast(result)
 
     def keep_charges(self) -> None:
-        """Let the charges of the built instances stay with their states."""
+        """Let the charges of atoms stay with their states when configurations are exchanged."""
         for replica in self.replicas.values():
             replica.keep_charges()
 
     def find_changes(self) -> str:
-        """Return the parts of a system that the script has changed in the last `build`."""
+        """Name the parts of a system that the script changed in the last `build`; "" if none."""
         changes = self.world.allgather([watch.changes for watch in self._watches])
         return next((x for of_rank in changes for x in of_rank if x), "")
 
     def _probe(self, checkpoint: Path, attempt: int) -> StateProbes:
-        """Probe the potential, and give all instances its members."""
+        """Evaluate the potential on a test structure, and tell all instances its members.
+
+        *checkpoint* is the folder of restart files after *attempt* exchange attempts. If the run
+        has begun with another potential, `QuorumError` is raised.
+        """
         is_reader = attempt and self.world.rank == 0
         n_stored = read_header(self.file.folder)[0].n_members if is_reader else None
         probes = StateProbes(self.file, self.world, self.replicas)
@@ -283,10 +307,13 @@ class LammpsStates:
         return probes
 
     def build(self, checkpoint: Path, attempt: int) -> SystemFacts:
-        """Start all instances from the checkpoint of an attempt.
+        """Start all instances from the folder *checkpoint*, written after *attempt* attempts.
 
         Returns:
-            Facts about the system, which must be the same in all states.
+            Facts about the system, such as the numbers of atoms and members.
+
+        Raises:
+            QuorumError: these differ between states, or `elements` does not fit the atom types.
         """
         lammps = self.settings.lammps
         probes = None if self._is_probed else self._probe(checkpoint, attempt)
@@ -385,6 +412,7 @@ class LammpsStates:
         return np.fmax.reduce(self.world.allgather(energies)), displaced
 
     def _place_visitor(self, visitors: Mapping[int, Configuration], s: int) -> None:
+        """Put ``visitors[s]``, a configuration of another state, into state *s* for its energy."""
         self.replicas[s].place(visitors[s], 1.0, forces=False)
 
     def exchange(
@@ -407,6 +435,7 @@ class LammpsStates:
         arrived = self.layout.move(sources, own)
 
         def take_over(s: int) -> None:
+            """Put its new configuration into state *s*, scale the velocities, check the energy."""
             source = int(sources[s])
             replica = self.replicas[s]
             from_K, to_K = (self.states.temperatures_K[k] for k in (source, s))

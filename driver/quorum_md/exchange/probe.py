@@ -32,6 +32,10 @@ class StateProbes:
     """The probes of one start of a run. All ranks call every method."""
 
     def __init__(self, file: RemdFile, world: Any, replicas: Mapping[int, Replica]) -> None:
+        """Choose the states to probe among *replicas*, this rank's LAMMPS instances by state.
+
+        *file* is the run.toml, and *world* the MPI communicator of the job.
+        """
         self._file = file
         self._world = world
         # without variables, all states have one potential
@@ -100,12 +104,21 @@ class StateProbes:
         return [*dict.fromkeys(x for probe in self._probes for x in probe.describe_files(*given))]
 
     def _warn(self, probes: list[Probe]) -> None:
+        """Give the warnings of the first of the *probes*, with the name of the potential.
+
+        That about the committee is left out if run.toml names the members, or if the states have
+        different potentials.
+        """
         first, settings = probes[0], self._file.settings
         if settings.lammps.members or any(x.describe_change(first) for x in probes):
             first = replace(first, committee_warning="")
         first.warn(settings.potential.script or settings.potential.model or settings.lammps.script)
 
     def _read(self) -> list[Probe]:
+        """Read the probes that the run stored when it began; the list is empty if there are none.
+
+        `QuorumError` is raised if their test structure is damaged or missing.
+        """
         path, structure = self._file.folder / FILE, self._file.folder / _STRUCTURE
         if not path.exists():
             return []
@@ -115,12 +128,24 @@ class StateProbes:
         return [*map(Probe.from_json, content["states"])]
 
     def _write(self, restart: Path, probes: list[Probe]) -> None:
+        """Store the *probes* in the output folder, with a copy of their structure *restart*."""
         files.write_atomically(self._file.folder / _STRUCTURE, restart.read_bytes())
         content = {"structure": files.sha256_of(restart), "states": [x.as_json() for x in probes]}
         files.write_atomically(self._file.folder / FILE, files.to_json(FORMAT.stamped(content)))
 
     def _probe(self, state: Replica, restart: Path, kept: Members | int | None) -> Probe | str:
-        """Return the probe of a state from an instance of its own, or else the error of LAMMPS."""
+        """Evaluate the potential of a *state* in a separate LAMMPS instance, without dynamics.
+
+        Args:
+            restart: restart file of the test structure.
+            kept: the members of a resumed run, or their number if it stored no probe; else None.
+
+        Returns:
+            The probe, or the text of the error if LAMMPS fails.
+
+        Raises:
+            QuorumError: a check of the potential fails, or LAMMPS fails on only some of its ranks.
+        """
         lammps = self._file.settings.lammps
         text = scripts.read_for_lammps(
             self._file.place, lammps.script, state.label, edit=scripts.without_output

@@ -96,6 +96,7 @@ class ProposingStates(LammpsStates):
         return facts
 
     def _make_stretches(self, s: int) -> Stretches:
+        """Make the object that runs the surrogate's moves of state *s*, in a separate LAMMPS."""
         state = self.replicas[s]
         replica = Replica(
             state.comm,
@@ -153,7 +154,11 @@ class ProposingStates(LammpsStates):
         return Atoms(symbols, positions_A, cell=convert_box(configuration.box).T, pbc=True)
 
     def _evaluate(self, s: int, configuration: Configuration, rng: Generator) -> float:
-        """Give new velocities to a configuration, and return its energy in eV by the potential."""
+        """Give new velocities to a configuration, and return its energy in eV by the potential.
+
+        The velocities are drawn in place, at the temperature of state *s*. The configuration stays
+        in the LAMMPS instance of that state.
+        """
         replica = self.replicas[s]
         rows = configuration.rows
         if type_masses := replica.read_masses_Da():
@@ -168,12 +173,17 @@ class ProposingStates(LammpsStates):
         return replica.energy_eV(forbidden=True)
 
     def advance(self, steps: int) -> list[Sample]:
-        """Let the surrogate propose a frame for each state, and return a sample of each."""
+        """Let the surrogate propose a frame for each state, and return a sample of each.
+
+        Each proposal takes *steps* steps, rounded up to whole cycles. If the potential rejects it,
+        the sample is that of the former frame.
+        """
         self._attempt += 1
         rngs = {s: self.make_rng(s, self._attempt) for s in self.replicas}
         gains_eV: dict[int, float] = {}  # of the surrogate's energy
 
         def propose(s: int) -> None:
+            """Run the surrogate from the frame of state *s*, and note the change of its energy."""
             stretches = self.stretches[s]
             stretches.move_to(self._frames[s].configuration)
             before_eV = stretches.energy_eV
@@ -208,7 +218,7 @@ class ProposingStates(LammpsStates):
             self._frames[s] = _Frame(frame.configuration, self.replicas[s].sample())
 
     def _count(self, s: int, step: int) -> Sample:
-        """Return the sample of a state with its counts of accepted stretches and swaps."""
+        """Return the sample of state *s* at *step*, with its counts of accepted moves and swaps."""
         sample = self._frames[s].sample
         state = self.stretches[s].state
         swaps = {kind: float(state.n_changed[kind - 1]) for kind in sample.swaps}

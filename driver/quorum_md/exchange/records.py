@@ -201,7 +201,10 @@ def read_header(folder: str | os.PathLike[str]) -> tuple[JournalHeader, int]:
 
 
 def header_of(where: str | os.PathLike[str], content: dict[str, Any]) -> JournalHeader:
-    """Make a header from the content of a JSON file; raises `QuorumError` if it is damaged."""
+    """Make a header from *content*, the parsed JSON of a journal or a record.
+
+    If it is damaged, the `QuorumError` names the file *where*.
+    """
     header = from_table(str(where), JournalHeader, content)
     n, members = len(header.temperatures_K), header.n_members
     lengths = {len(header.pressures_GPa), *map(len, header.parameters.values())}
@@ -230,14 +233,18 @@ def read_rows(folder: str | os.PathLike[str]) -> tuple[JournalHeader, JournalRow
 def _check(
     path: Path, header: JournalHeader, version: int, n: int | None = None
 ) -> tuple[np.dtype[np.void], int, int]:
-    """Check the rows of a journal by their checksums.
+    """Check the rows of the journal file *path* by their checksums.
 
     Args:
+        version: format of the journal. Format 1 has no checksums, and all complete rows count.
         n: number of rows that must be intact. If None, all but the last must be: it may be just
             being written.
 
     Returns:
         The type of a row in the file, the number of intact rows, and the checksum of the last.
+
+    Raises:
+        QuorumError: a row that must be intact is damaged or missing.
     """
     stored = header.dtype()
     if version > 1:
@@ -321,6 +328,7 @@ def write_exchange_records(
             n_atoms = int(former["runs/0"].attrs.get("n_atoms", 0)) or None
 
     def more(file: h5py.File) -> None:
+        """Add the group ``exchange`` to the record: header, permutations and any cross energies."""
         group = file.create_group("exchange")
         group.attrs["header"] = json.dumps(asdict(header))
         for name in ("attempt", "step", "replicas", "after"):
@@ -359,7 +367,10 @@ def add_window(run: Run, biases: StateBiases, rows: JournalRows, state: int) -> 
 
 
 def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
-    """Read from its LAMMPS log the intervals in which a state's model was extrapolating."""
+    """Read from its LAMMPS log the intervals in which a state's model was extrapolating.
+
+    *folder* is the output folder of the run. The result is empty if the log cannot be read.
+    """
     try:
         with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
             return of_looks(lines, header.steps)

@@ -45,6 +45,12 @@ _ROUNDING = 1e-5  # relative; a formula in a command may have only six digits
 
 
 def _refuse(fact: str, advice: str, level: str = "invalid") -> Reason:
+    """Return a reason that says that the states sample the wrong ensemble; nothing is raised.
+
+    Args:
+        fact, advice: what is wrong, and how to correct it.
+        level: "invalid" or "doubtful". Either refuses a new run, and marks a resumed one's results.
+    """
     return Reason(Kind.WRONG_ENSEMBLE, fact, advice, level)
 
 
@@ -53,7 +59,10 @@ def judge_ensemble(
 ) -> Iterator[Reason]:
     """Yield a reason for each way in which a state's fixes miss the ensemble of the exchanges.
 
-    `unit_GPa` is the unit of pressure of the script.
+    Args:
+        label: name of the state, for messages.
+        temperature_K, pressure_GPa: those of the state; the pressure is None at constant volume.
+        unit_GPa: the unit of pressure of the script.
     """
     for fix in filter(_changes_composition, script.fixes.values()):
         yield _refuse(
@@ -72,6 +81,7 @@ def judge_ensemble(
 
 
 def _changes_composition(fix: Fix) -> bool:
+    """Return whether a fix makes swaps that change the composition, as semi-grand ones do."""
     is_semi_grand = dict(pairwise(fix.args)).get("semi-grand") in ON
     return fix.has_role(Role.SWAPS) and (is_semi_grand or fix.is_bias)
 
@@ -79,7 +89,11 @@ def _changes_composition(fix: Fix) -> bool:
 def _judge_barostats(
     script: Script, label: str, pressure_GPa: float | None, unit_GPa: float
 ) -> Iterator[Reason]:
-    """Exchanges take PV for the work, which needs one pressure on all free edges, and no shear."""
+    """Yield a reason for each way in which the barostats of a script miss the state's pressure.
+
+    Exchanges take PV for the work, which needs one pressure on all free edges, and no shear. If
+    *pressure_GPa* is None, there must be no barostat. The arguments are as in `judge_ensemble`.
+    """
     barostats = [x for x in script.fixes.values() if x.has_role(Role.BAROSTAT)]
     if pressure_GPa is None:
         for fix in barostats:
@@ -249,6 +263,10 @@ def _open_copy(state: Replica, restart: Path, seed: int) -> Iterator[Replica]:
 
 
 def _run_without_output(file: RemdFile, replica: Replica) -> None:
+    """Run the potential's commands and the script of a run.toml in *replica*, without output.
+
+    Errors of LAMMPS raise `QuorumError`.
+    """
     name = file.settings.lammps.script
     replica.run_potential()
     text = scripts.read_for_lammps(file.place, name, replica.label, edit=scripts.without_output)
@@ -260,9 +278,15 @@ def _run_without_output(file: RemdFile, replica: Replica) -> None:
 def _judge_checkpoint(
     file: RemdFile, state: Replica, restarts: Sequence[Path], seed: int, script: Script
 ) -> tuple[Reason, ...]:
-    """Run the script again as after a checkpoint, and return the reasons against what it does.
+    """Run the script again as after a checkpoint, and return the reasons to distrust it.
 
-    The first of the *restarts* with which LAMMPS accepts the script is used.
+    There are some if it fails, changes the system again, or repeats a seed; otherwise none.
+
+    Args:
+        state: the LAMMPS instance of which a copy is used.
+        restarts: restart files; the first with which LAMMPS accepts the script is used.
+        seed: the new value of ${seed}.
+        script: the settings before the checkpoint, whose seeds are compared with the new ones.
     """
     for restart in restarts:
         try:
@@ -281,7 +305,11 @@ def _judge_checkpoint(
 
 
 def _disturb(configuration: Configuration, system: LoadedSystem) -> Configuration:
-    """Return a configuration in which everything has changed that the run may change."""
+    """Return a copy of a configuration in which everything has changed that the run may change.
+
+    Free atoms get other positions and velocities, atoms that may swap get other types, and the free
+    components of the box are strained. *system* says which these are.
+    """
     rows, box = configuration.rows.copy(), configuration.box.copy()
     rows[:, V] += _KICK * ~system.held
     # moving atoms may come to any place, also to that of a fixed atom

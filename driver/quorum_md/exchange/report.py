@@ -59,7 +59,10 @@ def count_exchanges(
     """Count the exchanges of a run, by deciding them again from its journal.
 
     Args:
-        state: content of a checkpoint, to decide only the attempts after it.
+        state: content of a checkpoint, to decide only the attempts after it; None decides all.
+
+    Returns:
+        The counts of the exchanges between states, and the statistics of the replicas' round trips.
     """
     n = len(header.temperatures_K)
     exchange = Exchange(n, header.seed, header.scheme, header.per_attempt)
@@ -160,6 +163,7 @@ def write_summary(folder: Path, attempts: int) -> None:
 
 
 def _text(head: str, form: str, *columns: Array) -> str:
+    """Format *columns* as a table, with the comment *head* and the %-format *form* of a row."""
     text = io.StringIO()
     np.savetxt(text, np.column_stack(columns), form, header=head)
     return text.getvalue()
@@ -215,7 +219,10 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
 
 
 def _describe_frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> list[str]:
-    """Return a sentence if an element was hardly swapped, which round trips do not show."""
+    """Return a sentence if an element was hardly swapped, which round trips do not show.
+
+    The coldest state is judged. The list is empty if it has no swap moves, or has swapped enough.
+    """
     states = [state_run(folder / NAME, header, rows, s) for s in range(len(header.temperatures_K))]
     coldest = min(add_logged_facts(states, folder), key=lambda run: run.temperature_K)
     if not coldest.swaps:
@@ -252,11 +259,16 @@ def _time_left(folder: Path, n: int, attempts: int) -> str:
 
 
 def _duration(seconds: float) -> str:
+    """Format a time in minutes or, from 90 minutes on, in hours."""
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
 def _sampled(header: JournalHeader, rows: JournalRows, attempts: int) -> str:
-    """Format the kinetic temperature, energy and volume of the states, for numpy.loadtxt."""
+    """Format the text of states.dat: each state's mean kinetic temperature, energy and volume.
+
+    The means are over the second half of the *rows*, and have standard errors. *attempts* is the
+    planned number of exchange attempts, for the heading. numpy.loadtxt reads the text.
+    """
     begin = f"# {len(rows)} attempts of {attempts}, {header.steps} steps before each; "
     lines = [f"{begin}means over the second half"]
     if not len(rows):
@@ -283,7 +295,10 @@ def _means(header: JournalHeader, rows: JournalRows) -> list[list[tuple[float, f
 
 
 def _describe_driver(header: JournalHeader, rows: JournalRows) -> list[str]:
-    """Return a remark if the energy that drove a run is not the mean of its members."""
+    """Return a remark if the energy that drove a run is not the mean of its members.
+
+    The last row decides. The list is empty if they agree, or if there is no committee.
+    """
     last = rows[-1]
     if not header.n_members or np.allclose(last["members_eV"].mean(axis=1), last["energy_eV"]):
         return []
@@ -291,7 +306,7 @@ def _describe_driver(header: JournalHeader, rows: JournalRows) -> list[str]:
 
 
 def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
-    """Return a sentence on how many of a surrogate's proposals were accepted, if there is one."""
+    """Return a sentence on the acceptance of a surrogate's proposals; [] without a surrogate."""
     if ACCEPTED not in header.columns:
         return []
     shares = rows["columns"][-1, :, header.columns.index(ACCEPTED)] / len(rows)
@@ -305,7 +320,11 @@ def _describe_proposals(header: JournalHeader, rows: JournalRows) -> list[str]:
 def _describe_wrong_temperatures(
     header: JournalHeader, rows: JournalRows, means: list[list[tuple[float, float]]]
 ) -> list[str]:
-    """Return a sentence for each state whose kinetic temperature misses its target."""
+    """Return a sentence for each state whose kinetic temperature misses its target.
+
+    *means* is the result of `_means`. A deviation counts if it exceeds both 5 % and five standard
+    errors, and the second half of the run has at least 20 rows.
+    """
     notes = []
     for s, kelvin in enumerate(header.temperatures_K):
         kinetic_K, noise_K = means[s][0]

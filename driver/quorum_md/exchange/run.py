@@ -74,9 +74,10 @@ def frame_text(
 
 
 def _masses_for(path: Path, elements: Sequence[str], facts: SystemFacts) -> Sequence[float]:
-    """Return the masses of the types that the trajectory *path* needs as a column, if any.
+    """Return the masses of the atom types if the trajectory *path* needs them, or else ().
 
-    A new trajectory needs them unless all are natural. An existing one keeps its columns.
+    A new trajectory needs them as a column unless all are natural. An existing one keeps its
+    columns.
     """
     comment = ""
     with contextlib.suppress(FileNotFoundError), open(path, encoding="utf-8") as lines:
@@ -107,6 +108,7 @@ class CheckpointFolder:
     """
 
     def __init__(self, folder: Path, keep: int) -> None:
+        """Use the checkpoints in *folder*, of which the newest *keep* are kept."""
         self.folder, self.keep = folder, keep
 
     def part(self, attempt: int) -> Path:
@@ -214,6 +216,7 @@ def run(file: RemdFile, world: Any, *, resume: bool, began: float, learn: Learn)
 
 class _Run:
     def __init__(self, file: RemdFile, world: Any, learn: Learn) -> None:
+        """Prepare the run of a run.toml on the MPI communicator *world*; see `run` for *learn*."""
         self.file = file
         self._learn = learn
         self.world = world
@@ -243,7 +246,12 @@ class _Run:
         self.attempt = self._recorded = 0  # attempts that are done, and attempts in records.h5
 
     def go(self, resume: bool, stop: files.Stop) -> int:
-        """Run until the last attempt or a stop, and return the exit code."""
+        """Run until the last attempt or a stop, and return the exit code, 0 or `STOPPED`.
+
+        Args:
+            resume: continue after the newest checkpoint.
+            stop: tells when a signal or the time limit asks the run to end.
+        """
         last = self.settings.exchange.attempts
         every = self.settings.checkpoint.every
         same_files(self.world, files_of(self.file) | self.identity)
@@ -299,13 +307,18 @@ class _Run:
                     slowest_checkpoint_s = max(slowest_checkpoint_s, time.monotonic() - start)
 
     def close(self) -> None:
+        """Close the LAMMPS instances, the journal and the trajectories, and unlock the folder."""
         self.states.close()
         for file in (self.journal, self._lock, *self.frames.values()):
             if file is not None:
                 file.close()
 
     def _accept(self, judgement: Judgement) -> None:
-        """Keep a judgement. Its doubts refuse a new run; a continued run warns and records them."""
+        """Keep the judgement of whether the scripts allow valid exchanges.
+
+        In a new run, a doubt in it raises `QuorumError`. A continued run gives a warning, and
+        stores the doubts with its results.
+        """
         if judgement.doubts and not self.attempt:
             raise self.file.error("lammps", judgement.doubts[0])
         self._judgement = judgement
@@ -313,11 +326,15 @@ class _Run:
         self._warn_of_doubts(judgement.doubts)
 
     def _warn_of_doubts(self, doubts: Sequence[Reason]) -> None:
+        """Warn, on rank 0 only, of each reason to distrust a run that has already begun."""
         for doubt in doubts if self.root else ():
             warn(f"{self.file.path}: {describe_stored_doubt(doubt)}")
 
     def _check_thermostats(self) -> None:
-        """Refuse a thermostat that counts held atoms. Only LAMMPS knows the sizes of the groups."""
+        """Raise `QuorumError` if a thermostat counts fixed atoms in its temperature.
+
+        The log of state 0 is read, because only LAMMPS knows the sizes of the groups.
+        """
         replica = self.states.replicas[0]
         replica.lmp.flush_buffers()
         for reason in judge_thermostats(read_script_of_state(replica.log)):
@@ -326,7 +343,11 @@ class _Run:
             raise self.file.error("lammps", f"script: {reason}")
 
     def _warn_of_gaps(self, n_atoms: int) -> None:
-        """Warn if two neighbours can hardly ever exchange."""
+        """Log a warning if two neighbouring temperatures are too far apart to exchange.
+
+        The acceptance is estimated for a harmonic solid of *n_atoms* atoms. States with variables
+        of their own are not checked.
+        """
         kelvin = np.unique(self.settings.states.temperatures_K)
         if len(kelvin) < 2 or self.settings.states.variables:
             return
@@ -361,10 +382,17 @@ class _Run:
         self.states.exchange(self._decide(samples, energies_eV), energies_eV, displaced)
 
     def _decide(self, samples: list[Sample], energies_eV: Array) -> npt.NDArray[np.int64]:
-        """Decide on rank 0, write the attempt, and tell all ranks.
+        """Decide the exchanges on rank 0, write the attempt to the journal, and tell all ranks.
+
+        Args:
+            samples: the sample of each state.
+            energies_eV: (S, S) energy of the configuration of each state in every state.
 
         Returns:
             (S,) the state whose configuration each state receives.
+
+        Raises:
+            QuorumError: the volumes differ, although run.toml gives no pressure.
         """
         sources = np.arange(len(samples))
         if self.journal is not None:  # rank 0
@@ -412,13 +440,14 @@ class _Run:
         return columns
 
     def _swaps_per_atom(self, sample: Sample) -> list[float]:
+        """Return a sample's count of swaps per atom, for each element that has a swap column."""
         return [
             sum(sample.swaps.get(kind, 0.0) for kind in n_atoms) / sum(n_atoms.values())
             for n_atoms in self.swapping.values()
         ]
 
     def _open_folder(self, resume: bool) -> None:
-        """Make and lock the output folder."""
+        """Make and lock the output folder; unless *resume*, a run in it raises `QuorumError`."""
         logs = self.folder / "logs"
         with files.writing(logs, f"give an [output] folder you may write to in {self.file.path}"):
             logs.mkdir(parents=True, exist_ok=True)
@@ -429,7 +458,10 @@ class _Run:
             raise QuorumError(f"{self.folder}: has a run already; {advice}")
 
     def _open_files(self, facts: SystemFacts, sizes: Mapping[str, int]) -> None:
-        """Open all files, cut to the `sizes` that they had at the checkpoint."""
+        """Open the trajectories and, on rank 0, the journal, cut back to the checkpoint.
+
+        *sizes* has the length in bytes that each trajectory had then, by its file name.
+        """
         exchange, states = self.settings.exchange, self.settings.states
         layout = self.states.layout
         for s in layout.own if layout.is_root else ():
@@ -462,7 +494,11 @@ class _Run:
             self.journal = records.Journal(self.folder, header, self.attempt)
 
     def _find(self) -> dict[str, int]:
-        """Restore the state of the newest checkpoint, and return the sizes of the files then."""
+        """Restore the state of the newest checkpoint, and return the trajectories' sizes then.
+
+        The sizes are in bytes, by file name. `QuorumError` is raised if the checkpoint is missing
+        or damaged, or if the script or its files have changed since.
+        """
         content = self.world.bcast(self.checkpoints.read() if self.root else None)
         known = content.get("scripts", {})
         changed = [name for name, digest in known.items() if self.identity.get(name) != digest]
@@ -483,7 +519,11 @@ class _Run:
         return dict(content["sizes"])
 
     def _build(self) -> SystemFacts:
-        """Start LAMMPS from the current checkpoint, and note what the script changes."""
+        """Start LAMMPS from the current checkpoint, and return the facts about the system.
+
+        If the script alters the system again after the first attempt, a warning is given, and this
+        doubt is stored with the results.
+        """
         facts = self.states.build(self.checkpoints.place(self.attempt), self.attempt)
         if self._judgement is None:
             self._accept(self.states.judge_built(self.attempt))
@@ -528,7 +568,10 @@ class _Run:
                 self._has_warned = True
 
     def _report(self, last: bool) -> None:
-        """Print a line, and write records and tables if the run ends or has grown enough."""
+        """Log the checkpoint, and write records and tables if the run ends or has grown enough.
+
+        *last* is True if this job ends now, whether all attempts are done or it was stopped.
+        """
         n_attempts = max(self.attempt, self.settings.exchange.attempts)
         if last or self.attempt >= _GROWTH * self._recorded:
             # the import takes a second, and only this rank needs it
@@ -552,5 +595,6 @@ class _Run:
             self._tell_to_resume()
 
     def _tell_to_resume(self) -> None:
+        """Log, on rank 0 only, that the run has stopped and which command resumes it."""
         if self.root:
             logger.info(f"stopped; resume with `quorum remd {self.file.path} --resume`")

@@ -57,10 +57,12 @@ def judge_fixes(script: Script) -> Iterator[Reason]:
 
 
 def _fixes_atoms(fix: Fix) -> bool:
+    """Return whether a fix is a ``setforce`` that only sets forces to zero, and so holds atoms."""
     return fix.style == "setforce" and all(x == "NULL" or number_of(x, {}) == 0 for x in fix.args)
 
 
 def _refuse(subject: str) -> Reason:
+    """Return the reason to refuse a surrogate run with *subject*, the name of a fix or option."""
     fact = f"a surrogate covers thermostats, barostats, swaps and held atoms, but not {subject}"
     return Reason(Kind.UNSUPPORTED, fact, _ADVICE, "invalid")
 

@@ -71,9 +71,10 @@ def load_plan(folder: Path) -> SurrogatePlan:
 
 
 def read_plan(file: RemdFile, attempt: int) -> SurrogatePlan:
-    """Read the plan with which a run resumes after *attempt*; a new run gets an empty plan.
+    """Read the plan with which the run of a run.toml resumes; a new run gets an empty plan.
 
-    Raises `QuorumError` if the stored plan or its model is missing, or is for other temperatures.
+    *attempt* is the number of exchange attempts that are done. Raises `QuorumError` if the stored
+    plan or its model is missing, or is for other temperatures.
     """
     kelvins = file.settings.states.temperatures_K
     if not has_plan(file.folder):

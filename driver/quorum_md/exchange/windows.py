@@ -48,12 +48,18 @@ class StateBiases:
         )
 
     def needs_all_energies(self, attempt: int) -> bool:
-        """Return whether an attempt evaluates every configuration in every state."""
+        """Return whether exchange attempt number *attempt* evaluates all frames in all states.
+
+        Only umbrella windows do so, at regular intervals, so that they can be pooled.
+        """
         return self.are_windows and attempt % self._every == 0
 
 
 def _add_variables(script: Script, file: RemdFile, state: int) -> Script:
-    """Return settings with the variables that LAMMPS gets on its command line in a state."""
+    """Return *script* with the variables that LAMMPS gets on its command line in a state.
+
+    These are the replica, temperature and pressure, and the state's variables in run.toml (*file*).
+    """
     states = file.settings.states
     own = {name: values[state] for name, values in states.variables.items()}
     own |= {"replica": state, "temperature": states.temperatures_K[state]}
@@ -63,11 +69,16 @@ def _add_variables(script: Script, file: RemdFile, state: int) -> Script:
 
 
 def _expand(script: Script, text: str) -> str:
-    """Return a text, followed by the values and formulas of all variables that it uses."""
+    """Return *text*, followed by the values and formulas that its variables have in *script*."""
     return " ".join([text, *map(script.expand, re.findall(r"\bv_\w+", text))])
 
 
 def _describe_biases(script: Script) -> tuple[Bias, ...]:
+    """Describe each fix of a script that is a bias and reports its energy.
+
+    Each definition includes the fix's group and the values of its variables, so that the biases of
+    two states can be compared.
+    """
     fixes = [fix for fix in script.fixes.values() if fix.is_bias and fix.adds_energy]
     biases = [describe_fix(fix, in_energies=True) for fix in fixes]
     return tuple(
@@ -77,7 +88,11 @@ def _describe_biases(script: Script) -> tuple[Bias, ...]:
 
 
 def _describe_rest(script: Script, commands: list[str]) -> list[str]:
-    """Return the commands and fixes, other than biases, that determine the energy of a state."""
+    """Return the commands and fixes, other than biases, that determine the energy of a state.
+
+    *commands* are the state's commands of the force field, regions and groups; the fixes come from
+    *script*. Each text includes the values of its variables, so that states can be compared.
+    """
     fixes = [
         " ".join((fix.group, fix.style, *fix.args))
         for fix in script.fixes.values()

@@ -155,7 +155,7 @@ class Client:
             _wait_for_server_to_close(connection)
 
     def _answer_messages(self) -> NoReturn:
-        """Answer messages until `Ended` or an error is raised."""
+        """Answer i-PI's messages one by one, until `Ended` or an error is raised."""
         while True:
             header = self._read(_HEADER_BYTES).rstrip()
             if header == b"STATUS":
@@ -186,7 +186,7 @@ class Client:
                 raise _not_ipi(f"the message {header!r}")
 
     def _compute(self, batch: int) -> None:
-        """Read a message with *batch* structures, evaluate them, and keep the answer."""
+        """Read *batch* structures from i-PI, evaluate them, and keep the answer for GETFORCE."""
         cells, positions = self._structures(batch)
         self._look_ahead()
         distinct = batch  # i-PI fills its last batch with copies of the last structure
@@ -201,7 +201,10 @@ class Client:
         self._answer = self.pack(results, positions.shape[1])
 
     def _structures(self, batch: int) -> tuple[np.ndarray, np.ndarray]:
-        """Read cells (B, 3, 3) and positions (B, N, 3) from the stream or from shared memory."""
+        """Read the cells (B, 3, 3) and positions (B, N, 3) of B = *batch* structures, in Bohr.
+
+        They come from the socket, or from shared memory if i-PI uses that.
+        """
         if not self._shared:
             self._fill(16)  # enough bytes to recognise the form of POSDATA
         shared = self._shared or self._unread[8:16] == _SEGMENT_MARK
@@ -218,7 +221,11 @@ class Client:
         return cells, positions.reshape(batch, n_atoms, 3)
 
     def _attach(self, batch: int, n_atoms: int) -> None:
-        """Open i-PI's segments: positions, cells, inverse cells, energies, forces and virials."""
+        """Open i-PI's segments: positions, cells, inverse cells, energies, forces and virials.
+
+        Their names are read from the socket, and they hold *batch* structures of *n_atoms* atoms. A
+        segment that cannot be opened raises `QuorumError`.
+        """
         atoms, cells = (batch, n_atoms, 3), (batch, 3, 3)
         for shape in (atoms, cells, cells, (batch,), atoms, cells):
             name = self._read(self._number("letters", 1, 256)).decode("latin-1")
@@ -272,23 +279,29 @@ class Client:
             self._getforce_wait_s = _LATER_WAIT_S
 
     def _number(self, what: str, least: int, most: int) -> int:
-        """Read an int32 that counts *what*; raises `QuorumError` if it is out of range."""
+        """Read an int32 from i-PI; raise `QuorumError` unless it is from *least* to *most*.
+
+        *what* names the things that it counts, such as "atoms", for the error message.
+        """
         number = int(np.frombuffer(self._read(4), np.int32)[0])
         if not least <= number <= most:
             raise _not_ipi(f"{number} {what}")
         return number
 
     def _read(self, count: int) -> bytes:
+        """Take the next *count* bytes from i-PI's stream, and wait for them if necessary."""
         self._fill(count)
         data = bytes(self._unread[:count])
         del self._unread[:count]
         return data
 
     def _fill(self, count: int) -> None:
+        """Receive from i-PI until the buffer holds at least *count* unread bytes."""
         while len(self._unread) < count:
             self._receive()
 
     def _receive(self) -> None:
+        """Add the next packet from i-PI to the buffer; a lost connection raises `Ended`."""
         try:
             data = self._connection.recv(_PACKET_BYTES)
         except TimeoutError:
@@ -300,6 +313,7 @@ class Client:
         self._unread += data
 
     def _send(self, data: bytes) -> None:
+        """Send bytes to i-PI; raise `Ended` if the connection is lost."""
         try:
             self._connection.sendall(data)
         except OSError as error:
@@ -320,4 +334,5 @@ def _wait_for_server_to_close(connection: socket.socket) -> None:
 
 
 def _not_ipi(what: str) -> QuorumError:
+    """Return the error for a server that breaks i-PI's protocol; *what* says what it sent."""
     return QuorumError(f"the server sent {what}, which is not i-PI's protocol; check the address")

@@ -29,6 +29,10 @@ class ClientModels:
     """
 
     def __init__(self, path: str, text: str, direct: Models) -> None:
+        """Restore the clients' models from *text*, the content of the input or checkpoint *path*.
+
+        *direct* has the models that run in i-PI's own process, by the name of the force field.
+        """
         stored = read_state(path, text, "clients")
         if stored and stored.get("format") != _VERSION:
             raise QuorumError(f"{path}: <?quorum-clients?>: has another format; update quorum-md")
@@ -56,7 +60,14 @@ class ClientModels:
     def _hear(
         self, field: str, fail: Callable[[QuorumError], NoReturn], extras: dict[str, Any]
     ) -> None:
-        """Record the model that a reply names, and refuse it if *field* already has another."""
+        """Record the model that a reply names, and refuse it if its force field has another.
+
+        Args:
+            field: name of the force field that the client serves.
+            fail: ends i-PI; it is called for a second model before the first step is complete.
+                Later, such a model raises `OtherModelError`.
+            extras: the extras of the reply. If they name no model, an empty name is added.
+        """
         model = extras.setdefault(MODEL_KEY, "")  # i-PI needs the same fields for all beads
         if not (model and isinstance(model, str)):
             return
@@ -74,7 +85,10 @@ class ClientModels:
             )
 
     def write_notices(self, simulation: Any, step: int) -> None:
-        """Name each newly known model in the properties files of the systems that use it."""
+        """Name each newly known model in the properties files of the systems that use it.
+
+        It is called after every step, with the number of completed steps.
+        """
         self._is_under_way = True
         with self._lock:
             new = {x: model for x, model in self._models.items() if x not in self._noticed}
@@ -93,7 +107,11 @@ class ClientModels:
 
 
 def _list_sockets(name: str, field: Any) -> Iterator[tuple[str, Any]]:
-    """Yield the sockets of a force field, also inside an ffcommittee or ffrotations, with names."""
+    """Yield the name and the socket interface of each socket in i-PI's force field *field*.
+
+    Those inside an ffcommittee or ffrotations are included. *name* is that of the force field; the
+    parts of an ffcommittee are called "name/0", "name/1" and so on.
+    """
     if hasattr(field, "socket"):
         yield name, field.socket
     for number, inner in enumerate(getattr(field, "fflist", ())):

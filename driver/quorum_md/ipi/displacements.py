@@ -60,7 +60,7 @@ class _Recorder:
             self._write()
 
     def _read_positions_A(self) -> Array:
-        """Return the centroids (N, 3), which i-PI does not wrap."""
+        """Return the centroids (N, 3) of the ring polymers, which i-PI does not wrap."""
         return BOHR_A * dstrip(self._system.beads.qc).reshape(-1, 3)
 
     def _read_cell_A(self) -> Array:
@@ -83,6 +83,10 @@ class _Recorder:
         self._previous_A = positions_A
 
     def _write(self) -> None:
+        """Write each element's mean squared displacements as comments in the properties files.
+
+        They are those between each stored frame and the last, without the drift of all atoms.
+        """
         cell_A = self._read_cell_A()
         shifts_A = (np.array(self._frames) - self._frames[-1]) @ cell_A
         shifts_A -= shifts_A.mean(axis=1, keepdims=True)

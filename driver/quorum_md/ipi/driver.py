@@ -58,6 +58,7 @@ _WRITE_S = 60.0  # longest time to wait for another thread that writes RESTART
 
 @cache  # several threads may meet the same error
 def _print_once(sentence: str) -> None:
+    """Print an error message to standard error, unless the same one was printed before."""
     sys.stderr.write(f"error: {sentence}\n")
 
 
@@ -128,6 +129,10 @@ class PathDriver(Dummy_driver):
     def __init__(
         self, *args: Any, verbosity: Any = None, verbose: Any = None, **parameters: Any
     ) -> None:
+        """Make the model or bias from the named *parameters* of i-PI's ``<parameters>``.
+
+        Parameters without a name (*args*) are an error. *verbosity* and *verbose* are ignored.
+        """
         try:
             if args:
                 raise QuorumError(f"got the parameter {args[0]!r} without a name; write name=value")
@@ -198,7 +203,10 @@ class ClientConnection(Driver):
         self.settimeout(LOOK_S)
 
     def _call_with_retries(self, call: Callable[..., int], *args: Any) -> int:
-        """Repeat a socket call that times out; raise `Disconnected` if it fails or stalls."""
+        """Return ``call(*args)``, a socket operation, and repeat it whenever it times out.
+
+        `Disconnected` is raised if it fails, if the client is silent too long, or if i-PI ends.
+        """
         silent_s = 0.0
         while True:
             try:
@@ -226,7 +234,10 @@ class ClientConnection(Driver):
             unsent = unsent[self._call_with_retries(super().send, unsent) :]
 
     def get_status(self) -> int:
-        """Ask the client for its status. `read_status` reads the answer later, without waiting."""
+        """Ask the client for its status, without waiting; `read_status` reads the answer later.
+
+        Returns i-PI's flags for a busy client, or for a disconnected one if sending fails.
+        """
         self.silent_s = 0.0
         try:
             self.send_msg("status")
@@ -236,7 +247,7 @@ class ClientConnection(Driver):
         return int(self.status)
 
     def read_status(self) -> None:
-        """Read the answer to `get_status`."""
+        """Read the answer to `get_status` into `status`; a bad or lost one means disconnected."""
         try:
             answer = bytes(self.recvall(np.zeros(HDRLEN, np.dtype("S1"))))
             self.status = ANSWERS.get(answer, Status.Disconnected)
@@ -253,20 +264,29 @@ class ClientConnection(Driver):
         return bool(super().dispatch_recv(request))
 
     def _recv_forces_bulk(self, natoms: int) -> Any:
+        """Receive the reply for one structure as i-PI does, and pass its extras to the listener."""
         return self._show([super()._recv_forces_bulk(natoms)])[0]
 
     def _recv_forces_bulk_batch(self, natoms: int, n_real: int) -> Any:
+        """Receive the replies of a batch as i-PI does, and pass their extras to the listener.
+
+        *n_real* is the number of structures without the copies that fill the batch.
+        """
         return self._show(super()._recv_forces_bulk_batch(natoms, n_real))
 
     def _show(self, replies: list[Any]) -> list[Any]:
-        """Pass the extras of each reply to the listener, if any, and return the replies."""
+        """Pass the extras of each reply to the listener, if any, and return the replies.
+
+        The listener checks the client's model. It raises `OtherModelError`, or ends i-PI, if that
+        is not the model of the run.
+        """
         for *_, extras in replies:
             if self._hear:
                 self._hear(extras)
         return replies
 
     def dispatch(self, r: Any) -> None:
-        """Send a request; i-PI calls this method if messages shall not be joined."""
+        """Send the force request *r*; i-PI calls this method if messages shall not be joined."""
         self.dispatch_send(r)
 
     def shutdown(self, how: int = socket.SHUT_RDWR) -> None:
@@ -275,7 +295,10 @@ class ClientConnection(Driver):
         super().shutdown(how)
 
     def drop(self) -> None:
-        """Close the connection without a message, which would tell the client to end."""
+        """Close the connection without sending EXIT, which would tell the client to end.
+
+        If the socket has ``exit_on_disconnect``, this also makes i-PI end.
+        """
         self.status = Status.Disconnected
         if self.exit_on_disconnect:
             message = {"message": "Client shutdown."}
@@ -340,7 +363,10 @@ class Clients(InterfaceSocket):
             ) from error
 
     def poll(self) -> None:
-        """Hand out waiting requests, and receive the answers that have come."""
+        """Hand out waiting requests, and receive the answers that have come.
+
+        The run ends with code 2 if requests have waited for more than `wait_s` without any client.
+        """
         has_messages = True
         passed_s = 0.0
         while has_messages and not softexit.triggered:
@@ -383,7 +409,11 @@ class Clients(InterfaceSocket):
                     free.remove(client)
 
     def _listen(self, passed_s: float) -> bool:
-        """Wait a moment for messages, handle them, and return whether there were any."""
+        """Wait a moment for messages, handle them, and return whether there were any.
+
+        *passed_s* is the time since the last call, and is added to the silence of each busy client.
+        A client that is silent for too long is given up with a warning.
+        """
         busy = [c for c in self.clients if c.status & Status.Up and not c.status & FREE]
         if busy:
             pause_s = GLANCE_S
@@ -410,6 +440,7 @@ class Clients(InterfaceSocket):
         return bool(readable)
 
     def _accept(self) -> None:
+        """Accept the connection of a new client, and ask it for its status."""
         try:
             connection, _ = self.server.accept()
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -424,7 +455,11 @@ class Clients(InterfaceSocket):
         client.get_status()
 
     def _receive(self, client: ClientConnection) -> None:
-        """Read the forces from a client, or its status if it has no job."""
+        """Read the forces from a client, or its status if it has no job.
+
+        A client whose reply is unusable or names another model is given up with a warning, and its
+        requests go to other clients.
+        """
         request = next((request for request, at_work, _ in self.jobs if at_work is client), None)
         if request is None:
             client.read_status()
@@ -459,7 +494,14 @@ class Clients(InterfaceSocket):
                 self.lookout.hear(answered)
 
     def _abandon_client(self, client: ClientConnection, why: str = "", advice: str = "") -> None:
-        """Give the jobs of a client to others. The next round removes the client."""
+        """Mark a client as disconnected, and queue its requests again for other clients.
+
+        The next `_hand_out` removes it. The run ends if its structure was not finite.
+
+        Args:
+            why: what the client did, for a warning; "" gives no warning.
+            advice: the remedy with which that warning ends.
+        """
         if why:
             name = f" ({client.peername[0]})" if isinstance(client.peername, tuple) else ""
             warn(f"<ffsocket> {self.address}: a client{name} {why} and is given up; {advice}")
@@ -471,7 +513,10 @@ class Clients(InterfaceSocket):
         self.jobs = [job for job in self.jobs if job[1] is not client]
 
     def _refuse_blown_up(self, requests: list[Any]) -> None:
-        """End the run if a client has left at a structure that no other one could evaluate."""
+        """End the run if the *requests* of a lost client have huge or non-finite coordinates.
+
+        The dynamics has then blown up, and no other client could evaluate them.
+        """
         arrays = (x for request in requests for x in (request["pos"], request["cell"][0]))
         if not all(np.abs(array).max(initial=0) < LARGEST_BOHR for array in arrays):
             end_i_pi(

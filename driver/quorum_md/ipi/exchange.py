@@ -79,7 +79,11 @@ def describe_system(label: str, system: Any) -> LoadedSystem:
 
 
 def _describe_cell_motion(dynamics: list[Any]) -> CellMotion:
-    """Describe the barostat. i-PI multiplies the cell from the left, so its rows scale together."""
+    """Describe which components of the cell the barostat of i-PI's motions *dynamics* changes.
+
+    Without a barostat, none does. i-PI multiplies the cell from the left, so its rows scale
+    together.
+    """
     barostat = next((x.barostat for x in dynamics if x.enstype in MOVING_CELL), None)
     if barostat is None:
         return CellMotion()
@@ -220,7 +224,10 @@ class Energies:
 
 
 def _energies(components: list[Any], used: Any) -> np.ndarray:
-    """Return the energy of each component, summed over beads; 0, unevaluated, if not *used*."""
+    """Return the energy in Hartree of each of i-PI's force components, summed over beads.
+
+    *used* has a flag or weight for each. Where it is zero, the result is 0 without an evaluation.
+    """
     return np.array([c.pot if yes else 0.0 for c, yes in zip(components, used, strict=True)])
 
 
@@ -229,7 +236,7 @@ ENSEMBLES = ("nvt", "nvt-cc", "npt", "nst")
 
 
 def left_to_ipi(systems: list[Any]) -> str:
-    """Return why i-PI's own ``remd`` must do the exchange between *systems*, or else ""."""
+    """Return why i-PI's own ``remd`` must exchange *systems*; "" if this package can do it."""
     for system in systems:
         if np.any(np.asarray(system.ensemble.hweights) != 1):
             return "hamiltonian_weights other than 1 do not act on its forces; use <force weight=…>"
@@ -296,7 +303,10 @@ def compare_systems(systems: patches.Labelled, is_arranged_alike: bool = False) 
 
 
 def _check_layout(path: str, systems: patches.Labelled) -> None:
-    """Raise `QuorumError` unless the positions of each system fit the beads of all others."""
+    """Raise `QuorumError` unless the systems of the input *path* can exchange configurations.
+
+    They must agree in all that `_describe_layout` lists, and pass `_check_motion`.
+    """
     first = systems[0][0]
     reference = _describe_layout(systems[0][1])
     for label, system in systems:
@@ -324,7 +334,10 @@ def _check_ladder(path: str, systems: patches.Labelled) -> None:
 
 
 def _describe_layout(system: Any) -> dict[str, Any]:
-    """Return what must agree in all systems, as only numbers move; keys are for messages."""
+    """Return what must agree in all systems: beads, atoms, names, masses and barostat modes.
+
+    An exchange moves only numbers, such as positions. The keys are words for error messages.
+    """
     dynamics = patches.motions(system.motion, "Dynamics")
     return {
         "beads": system.beads.nbeads,
@@ -336,7 +349,11 @@ def _describe_layout(system: Any) -> dict[str, Any]:
 
 
 def _check_motion(where: str, system: Any) -> None:
-    """Raise `QuorumError` if exchanges would change the distribution that *system* samples."""
+    """Raise `QuorumError` if exchanges would change the distribution that *system* samples.
+
+    It must have only swaps and thermostatted dynamics of the modes `ENSEMBLES`, a single dynamics
+    if there is a barostat, and no bosons. The message begins with *where*.
+    """
     for motion in patches.motions(system.motion):
         kind = type(motion).__name__
         mode = getattr(motion, "enstype", kind)
@@ -357,7 +374,10 @@ def _check_motion(where: str, system: Any) -> None:
 
 
 def _others(system: Any) -> str:
-    """Describe all conditions of a state except its temperature, for comparison with others."""
+    """Describe all conditions of a state except its temperature, as text for comparisons.
+
+    These are the pressure, the stress, and the force fields and biases with their weights.
+    """
     ensemble = system.ensemble
     components = [*system.fcomp, *(system.ensemble.bcomp or [])]
     weights = [(c.ffield, float(c.weight)) for c in components]
@@ -386,6 +406,7 @@ class ExchangeRun:
     stride: int = 100  # attempts between two updates of the statistics
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` for an invalid option."""
         one_of("scheme", self.scheme, SCHEMES)
         at_least("per_attempt", self.per_attempt)
         at_least("stride", self.stride)
@@ -449,7 +470,10 @@ class ExchangeRun:
         )
 
     def step(self, step: int | None = None) -> None:
-        """Attempt an exchange if one is due; i-PI calls this after all systems have moved."""
+        """Attempt an exchange if one is due; i-PI calls this after all systems have moved.
+
+        *step* is the number of the current step, counted from 0; None counts as 0.
+        """
         now = step or 0
         stride = self._smotion.stride  # the stride need not be a whole number
         if stride <= 0 or (now + 1) // stride == now // stride:
@@ -469,7 +493,8 @@ class ExchangeRun:
     def _move(self, source: np.ndarray, kelvin: np.ndarray) -> None:
         """Move configurations: state k receives that of state ``source[k]``.
 
-        Their forces go along if all states have the same potential.
+        Their forces go along if all states have the same potential. *kelvin* has the temperature of
+        each state in any one unit; its ratios scale the momenta if ``rescalekin`` is set.
         """
         systems = {k: self._systems[k] for k, other in enumerate(source.tolist()) if other != k}
         before = {
@@ -500,11 +525,13 @@ class ExchangeRun:
             system.ensemble.eens -= float(system.ensemble.econs) - before[k][0]
 
     def _write_row(self, step: int, permutation: np.ndarray) -> None:
+        """Append *step* and the replica that is in each state to the file of permutations."""
         numbers = " ".join(f"{replica:4d}" for replica in permutation.tolist())
         self._file.write(f"{step:12d} {numbers}\n")
         self._file.flush()
 
     def _write_statistics(self) -> None:
+        """Write the file ``…_statistics`` anew, with the acceptance and mixing of the ladder."""
         temperatures_K, pressures_GPa = [], []
         for system in self._systems:
             ensemble, pressure = system.ensemble, None
@@ -519,6 +546,7 @@ class ExchangeRun:
         write_atomically(f"{self._path}_statistics", table)
 
     def _close(self) -> None:
+        """Close the file of permutations and write the last statistics, unless that is done."""
         if not self._file.closed:
             self._file.close()
             self._write_statistics()

@@ -42,6 +42,7 @@ def read_input(path: str) -> str:
     """
 
     def full(match: re.Match[str]) -> str:
+        """Put this installation's driver into a <pes_path>, unless it names the user's own file."""
         before, name, after = match.groups()
         ours = PES_FILE if name.endswith(PES_FILE.name) else BIAS_FILE
         # a RESTART may name the driver of another installation of this package
@@ -49,6 +50,7 @@ def read_input(path: str) -> str:
         return match[0] if users_own else f"{before}{ours}{after}"
 
     def filled(match: re.Match[str]) -> str:
+        """Fill the environment variables into <parameters>; unset ones become ``$NAME``."""
         return re.sub(r"\$\{(\w+)\}", lambda x: escape(os.environ.get(x[1], f"${x[1]}")), match[0])
 
     files = f"{PES_FILE.name}|{BIAS_FILE.name}"
@@ -94,7 +96,7 @@ def read_options(path: str, text: str, name: str, kind: type[T]) -> T:
 
 
 def copy_options(text: str) -> str:
-    """Extract the lines with this package's options from an input, for its checkpoints."""
+    """Extract the lines <?quorum-swaps?> and <?quorum-remd?> from an input, for its checkpoints."""
     options = [line for line in read_instructions(text) if line[0] in OPTIONS]
     return "".join(instruction(*line) for line in options)
 

@@ -52,7 +52,11 @@ class Lookout:
         patches.after_every_step(simulation, self._after_step)
 
     def _after_step(self, step: int) -> None:
-        """Record the reports of clients, and check one bead of each system every `EVERY` steps."""
+        """Record the reports of clients, and check one bead of each system every `EVERY` steps.
+
+        Extrapolation is noted in the properties files. It gives a warning, or ends i-PI if the
+        model has ``outside=stop``. *step* is the number of completed steps.
+        """
         while self._heard:
             system, finding = self._heard.popleft()
             self._write(system, step, finding)
@@ -92,6 +96,10 @@ class Lookout:
             self._heard.append((system, finding))
 
     def _write(self, system: Any, step: int, finding: str) -> None:
+        """Note an extrapolation as a comment in the properties files of *system*.
+
+        *finding* is the text that describes it. The line also goes to the function `note`.
+        """
         self._note(line_of(step, finding))
         for output in patches.outputs_of(self._simulation, "PropertyOutput"):
             if output.system is system:  # i-PI writes in the encoding of the locale
@@ -102,7 +110,8 @@ class Lookout:
 def spare_members(simulation: Any) -> None:
     """Let the models in i-PI's process compute members only for steps at which extras are written.
 
-    Only dynamics is sure to evaluate the forces anew in every step.
+    Nothing changes unless all systems run dynamics, because only dynamics is sure to evaluate the
+    forces anew in every step.
     """
     drivers = [patches.driver_of(field) for field in simulation.fflist.values()]
     models = [x.model for x in drivers if isinstance(getattr(x, "model", None), IpiModel)]
@@ -114,6 +123,7 @@ def spare_members(simulation: Any) -> None:
     }
 
     def plan(step: int) -> None:  # the output of this step may still need an evaluation
+        """Tell the models whether extras are written at *step* or at the step after it."""
         for model in models:
             model.are_members_due = any((step + 1) % stride < 2 for stride in strides)
 
@@ -122,4 +132,5 @@ def spare_members(simulation: Any) -> None:
 
 
 def _has_dynamics(system: Any) -> bool:
+    """Return whether one of the motions of an i-PI system is molecular dynamics."""
     return any(type(x).__name__.endswith("Dynamics") for x in patches.motions(system.motion))

@@ -167,6 +167,7 @@ class IpiStructures:
     start_known = False  # whether order and units of the first structure were checked
 
     def __init__(self, template: str, pbc: bool) -> None:
+        """Read the structure file *template*; with *pbc* False, no structure is periodic."""
         self.template, self.pbc = template, pbc
         self.atoms = read_template(template)
         self.n_atoms = len(self.atoms)
@@ -338,6 +339,7 @@ class IpiModel(IpiStructures):
     is_watched = False  # whether i-PI's process checks for extrapolation, so `serve` need not
 
     def __post_init__(self) -> None:
+        """Read the template and load the model; warn if it gives no stress."""
         super().__init__(self.template, self.pbc)
         if self.driven_by != "mean" and (self.member_forces or self.member_virials):
             raise QuorumError("driven_by: gives no member_forces or member_virials; leave one out")
@@ -399,7 +401,10 @@ class IpiModel(IpiStructures):
         return replies
 
     def look_at(self, atoms: Atoms) -> Look:
-        """Check a structure against the range of the training data; the model needs an `alarm`."""
+        """Compare a structure with the range of the training data, and return the findings.
+
+        This gives no warning itself. It must not be called if `alarm` is None.
+        """
         assert self.alarm is not None
         if not self.alarm.needs_members:
             return self.alarm.look(atoms, None)
@@ -429,8 +434,15 @@ class IpiModel(IpiStructures):
     def _finding(self, atoms: Atoms, prediction: Prediction) -> str:
         """Count a structure, and check it for extrapolation if a check is due.
 
+        Extrapolation gives a warning the first time or, with ``outside=stop``, makes the next
+        `serve` raise.
+
+        Args:
+            prediction: the model's results for *atoms*.
+
         Returns:
-            The value of `OUTSIDE_KEY` in the extras: a description of the extrapolation, or "".
+            The value of `OUTSIDE_KEY` in the extras: a description of the extrapolation, or "" if
+            there is none or no check was due.
         """
         assert self.alarm is not None
         self._n_served += 1
@@ -482,6 +494,7 @@ class IpiBias(IpiStructures):
     pbc: bool = True  # i-PI always has a cell; False ignores it
 
     def __post_init__(self) -> None:
+        """Read the template, and open the PLUMED input with the chosen backend."""
         super().__init__(self.template, self.pbc)
         if self.backend is not None:
             one_of("backend", self.backend, BACKENDS)

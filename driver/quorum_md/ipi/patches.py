@@ -98,7 +98,7 @@ def separate_random_numbers(simulation: Any, seed: int, states: list[Any]) -> No
     In plain i-PI they share one stream.
 
     Args:
-        states: state of the ``prng`` of each system from a checkpoint, or none.
+        states: state of the ``prng`` of each system from a checkpoint; empty for a new run.
     """
     if len(simulation.syslist) < 2:
         return
@@ -133,11 +133,13 @@ def extend(
     our_state = collect()
 
     def store(simulation: Any) -> None:
+        """Store i-PI's state, and collect that of this package at the same moment."""
         nonlocal our_state
         original_store(simulation)
         our_state = collect()
 
     def write(store: bool = True) -> None:
+        """Write the checkpoint if it is due; with *store* False, write the state stored before."""
         # the same as in i-PI, except for the last lines
         if not checkpoint.active():
             return
@@ -245,8 +247,11 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
 
     Swaps may leave a batch incomplete. It is evaluated when nothing more arrives for a while.
 
+    Args:
+        names: the force fields to consider; only an <ffdirect> that all systems use is changed.
+
     Returns:
-        Text that names the force fields for which this is done.
+        A clause for the log that names the changed force fields; "" if there are none.
     """
     all_motions = [motions(system.motion) for system in simulation.syslist]
     levels = {str(np.asarray(getattr(motion, "nmts", None))) for motion, *_ in all_motions}
@@ -268,7 +273,7 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
 
 
 def driver_of(field: Any) -> Any:
-    """Return the driver that a force field calls in this process, or None."""
+    """Return the driver that a force field calls in this process; None if it has none (sockets)."""
     return getattr(getattr(field, "ff", field), "driver", None)  # ffrotations has it a level deeper
 
 
@@ -303,10 +308,12 @@ def before_exit(conclude: Callable[[str], int]) -> None:
     once = threading.RLock()  # several threads may come to the exit
 
     def note_and_clean_up(status: str = "restartable", message: str = "") -> None:
+        """Remember the status of a request to end, and then let i-PI clean up."""
         statuses.append(status)
         cleanup(status, message)
 
     def leave(_: int) -> None:
+        """End the process with the code from *conclude*, in place of the one that i-PI gives."""
         once.acquire()
         code = conclude(statuses[0])
         sys.stdout.flush()
@@ -321,6 +328,7 @@ def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
     run_step = simulation.run_step
 
     def step_and_call(step: int) -> None:
+        """Run i-PI's step number *step*, counted from 0, and then *call*."""
         run_step(step)
         call(step + 1)
 
@@ -348,7 +356,7 @@ _UNITS = {  # usual units of each kind of quantity
 
 @contextmanager
 def i_pi_errors(where: str) -> Iterator[None]:
-    """Turn any error of i-PI about an input into a `QuorumError` with one sentence."""
+    """Turn any error of i-PI about an input into a `QuorumError` that begins with *where*."""
     try:
         yield
     except (QuorumError, MemoryError):
@@ -420,9 +428,10 @@ def load(
     """Make the simulation of an input; errors of i-PI raise `QuorumError`.
 
     Args:
+        path, text: the name of the input for messages, and its content.
         sockets: class of the interface for ``<ffsocket>``.
         hook: is called with the simulation before i-PI binds its objects.
-        level, prefix: verbosity, and prefix of UNIX sockets.
+        level, prefix: verbosity, and prefix of UNIX sockets; None keeps that of the input.
     """
     forcefields.InterfaceSocket = sockets
     with i_pi_errors(path):
@@ -430,7 +439,7 @@ def load(
 
 
 def load_to_step(text: str, restart: str) -> Any:
-    """Start the simulation of an input, for a program that calls its steps.
+    """Start the simulation of the XML input *text*, for a program that calls its steps.
 
     It has no outputs and no signal handlers. *restart* is the file that i-PI writes if it must end.
     """
@@ -465,12 +474,14 @@ def stepper(text: str, evaluate: Callable[..., Any]) -> Callable[[], tuple[Any, 
         move_cell = barostat.qcstep
 
         def move_free_parts() -> None:
+            """Set the momenta of the fixed components of the cell to zero, and move the cell."""
             barostat.p *= barostat.hmask
             move_cell()
 
         barostat.qcstep = move_free_parts
 
     def step() -> tuple[Any, Any, Any]:
+        """Make one step, and return the cell, positions and forces in atomic units."""
         system.motion.step()
         return dstrip(system.cell.h), dstrip(system.beads.q), dstrip(system.forces.f)
 
@@ -494,7 +505,7 @@ class _ConstantForceField(ForceField):
         self._reply, self._wanted = reply, dict.fromkeys(wanted, 0.0)
 
     def poll(self) -> None:
-        """Answer the requests in the queue."""
+        """Answer all queued force requests with the constant reply, or with zeros."""
         queued = [request for request in self.requests if request["status"] == "Queued"]
         super().poll()  # this answers with zeros
         for request in queued:
@@ -554,7 +565,7 @@ def try_first_step(path: str, inputs: Any, systems: Labelled, replies: Mapping[s
 
 
 def _check_prefixes(path: str, systems: Labelled) -> None:
-    """Raise `QuorumError` if two systems would write the same files."""
+    """Raise `QuorumError` if two systems of the input *path* have the same prefix for files."""
     prefix, count = Counter(system.prefix for _, system in systems).most_common(1)[0]
     if count > 1:
         got = f"the prefix {prefix}" if prefix else "no prefix"
@@ -569,6 +580,7 @@ def _isolated() -> Iterator[None]:
     """Keep i-PI's objects from opening files, and from registering anything for its end."""
 
     def refuse(status: str = "", message: str = "") -> None:
+        """Raise `ValueError` with i-PI's message, where i-PI would end the process."""
         raise ValueError(message)
 
     registered = list(softexit.flist)
@@ -584,6 +596,10 @@ def _isolated() -> Iterator[None]:
 
 
 def _write(file: Any, system: Any) -> None:
+    """Write the header and one frame of *system* with a copy of i-PI's output object *file*.
+
+    This provokes any error of that output. Within `_isolated`, the text goes to the null device.
+    """
     output = deepcopy(file)
     output.flush, output.stride = 0, 1  # the null device cannot be flushed to disk
     output.bind(system, "w")

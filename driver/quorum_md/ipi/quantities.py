@@ -58,7 +58,11 @@ def check_units(path: str, text: str, systems: Labelled) -> None:
 
 
 def _check_masses(where: str, system: Any) -> None:
-    """Refuse atomic weights that i-PI reads as electron masses; warn of other light atoms."""
+    """Raise `QuorumError` for atomic weights that i-PI reads as electron masses.
+
+    Other atoms that are too light give a warning. Messages begin with *where*. Nothing is checked
+    unless all atoms are named by chemical symbols.
+    """
     names, masses = [str(name) for name in system.beads.names], dstrip(system.beads.m)
     if not set(names) <= ELEMENTS:
         return
@@ -73,7 +77,7 @@ def _check_masses(where: str, system: Any) -> None:
 
 
 def check_lengths(where: str, system: Any) -> None:
-    """Warn of a start structure whose lengths would be usual in another unit."""
+    """Warn, beginning with *where*, if the lengths of a start structure seem in the wrong unit."""
     names = [str(name) for name in system.beads.names]
     if system.init.queue and set(names) <= ELEMENTS:
         cell, positions = dstrip(system.cell.h).T, dstrip(system.beads.q)[0].reshape(-1, 3)
@@ -107,7 +111,10 @@ def temperature_K(system: Any) -> float:
 
 
 def describe_state(system: Any) -> str:
-    """Describe the target temperature and pressure of a system, as in "300 K and 1 GPa"."""
+    """Describe the target temperature and pressure of a system, as in "300 K and 1 GPa".
+
+    The temperature is left out unless it is above 0, and the pressure unless the mode is npt.
+    """
     state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
     if any(motion.enstype == "npt" for motion in motions(system.motion, "Dynamics")):
         state.append(f"{unit_to_user('pressure', 'gigapascal', system.ensemble.pext):.4g} GPa")

@@ -21,6 +21,7 @@ class DensityDriver(Dummy_driver):
     """Driver of a harmonic bias on a Fourier component of the density."""
 
     def __init__(self, file: str, *args: Any, **kwargs: Any) -> None:
+        """Read the bias from the JSON *file*; i-PI's other arguments are ignored."""
         bias = json.loads(Path(file).read_text(encoding="utf-8"))
         self._template = IpiStructures(bias["template"], pbc=True)
         variable = FourierMode(tuple(bias["waves"]))

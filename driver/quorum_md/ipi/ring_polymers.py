@@ -49,7 +49,16 @@ class RingPolymers:
         evaluate: Evaluate,
         generator: np.random.Generator,
     ) -> None:
+        """Set up the simulation in i-PI.
+
+        Args:
+            evaluate: maps a cell and the positions of one bead in Å to the energy in eV, the forces
+                in eV/Å and the virial in eV.
+            generator: draws the first momenta and the seed of the thermostats.
+        """
+
         def in_atomic_units(cell: Array, positions: Array) -> tuple[Any, ...]:
+            """Call *evaluate* as a driver of i-PI: in atomic units, with empty extras."""
             energy_eV, forces, virial_eV = evaluate(cell.T * BOHR_A, positions * BOHR_A)
             return energy_eV / HARTREE_EV, forces * BOHR_A / HARTREE_EV, virial_eV / HARTREE_EV, ""
 
@@ -70,6 +79,7 @@ class RingPolymers:
 
 
 def _list(values: Array) -> str:
+    """Format an array as a flat list for i-PI's XML, "[ 1, 2 ]", with all its digits."""
     return "[ " + ", ".join(f"{x:.17g}" for x in np.ravel(values)) + " ]"
 
 

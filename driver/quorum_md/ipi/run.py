@@ -176,7 +176,12 @@ def _moves_fixed_edges(dynamics: Any) -> bool:
 def _check_force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, int]]]:
     """Yield (name, (model, batch size)) of each force field with a driver of this package.
 
-    Other force fields are checked for mistakes at which i-PI would crash.
+    The batch size is the number of structures for which the force field waits; 1 if it is threaded.
+    Other force fields are checked for mistakes at which i-PI would crash; these raise
+    `QuorumError`.
+
+    Args:
+        path, simulation: the input file, for messages, and i-PI's ``InputSimulation`` of it.
     """
     for kind, inputs in simulation.extra:
         if not kind.startswith("ff"):
@@ -222,7 +227,11 @@ def _check_force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple
 
 
 def _evaluate_start(where: str, system: Any, model: IpiModel | IpiBias) -> Reply:
-    """Evaluate the first bead of a system, after comparing its atoms with the template."""
+    """Evaluate the first bead of a system, after comparing its atoms with the template.
+
+    A `QuorumError` that begins with *where* is raised if the atoms differ, if `_check_start`
+    refuses them, or if the evaluation fails.
+    """
     names, symbols = [str(name) for name in system.beads.names], list(model.atoms.symbols)
     # labels that are not elements are the user's own, and cannot be compared
     same = [a == b or a not in atomic_numbers for a, b in zip(names, symbols, strict=False)]
@@ -246,7 +255,12 @@ def _evaluate_start(where: str, system: Any, model: IpiModel | IpiBias) -> Reply
 
 
 def _check_start(where: str, system: Any, model: IpiModel, atoms: Atoms) -> None:
-    """Check the units and distances of the start structure, and whether its cell can move."""
+    """Check the units and distances of the start structure *atoms*, and the stress of the model.
+
+    `QuorumError` is raised if the cell moves and the model has no stress or, in a new run, a wrong
+    one; and if a wrong unit of length makes the structure too dense. Other wrong units, close atoms
+    and a wrong stress in a RESTART give warnings. Messages begin with *where*.
+    """
     modes = [motion.enstype for motion in patches.motions(system.motion, "Dynamics")]
     if not model.potential.has_virial and (moving := set(modes) & set(MOVING_CELL)):
         raise QuorumError(
@@ -277,6 +291,10 @@ class SamplingRun:
     """
 
     def __init__(self, path: str, text: str, models: Models) -> None:
+        """Read the options and any stored state from *text*, the content of the input *path*.
+
+        *models* are those that run in i-PI's own process, by the name of the force field.
+        """
         self.path, self._text, self._models = path, text, models
         self._digests = {name: model.potential.digest for name, model in models.items()}
         for name, digest in read_state(path, text, "models").items():
@@ -296,7 +314,10 @@ class SamplingRun:
         ]
 
     def hook(self, simulation: Any) -> None:
-        """Take over swaps and exchanges, after i-PI has parsed its input and before it binds."""
+        """Take over swaps and exchanges, after i-PI has parsed its input and before it binds.
+
+        `QuorumError` is raised if the state in a checkpoint belongs to other swaps or exchanges.
+        """
         stored = self._stored
         self._clients.listen(simulation, partial(end_i_pi, status="restartable"))
         if patches.motions(simulation.smotion, "ReplicaExchange") and not has_met_condition(stored):
@@ -325,7 +346,12 @@ class SamplingRun:
             ) from error
 
     def after_binding(self, simulation: Any) -> None:
-        """Extend output files and checkpoints, and print what was taken over."""
+        """Add this package's lines to outputs and checkpoints, once i-PI has opened its files.
+
+        Properties files get comments on the models, the state and any doubts about the exchange.
+        The log gets a line for the swaps and one for the exchange, if this package carries them
+        out.
+        """
         for output in patches.outputs_of(simulation, "PropertyOutput"):
             fields = [force.ffield for force in output.system.fcomp]
             models = [model for name, model in self._models.items() if name in fields]
@@ -350,7 +376,10 @@ class SamplingRun:
             info(line)
 
     def _state(self, simulation: Any) -> dict[str, Any]:
-        """Return the state of swaps, exchanges and random numbers for a checkpoint."""
+        """Return the state of swaps, exchanges and random numbers for a checkpoint.
+
+        It is empty if this package carries out neither swaps nor exchanges.
+        """
         if not self.parts:
             return {}
         several = len(simulation.syslist) > 1
@@ -437,7 +466,10 @@ def run_ipi(
 
 
 def _lock_output(path: str, prefix: str) -> Callable[[], None]:
-    """Lock the output files with *prefix* against other runs; return the function that unlocks."""
+    """Lock the output files with *prefix* against other runs; return the function that unlocks.
+
+    If another run has the lock, the `QuorumError` names the input *path*.
+    """
     name = Path(f"{prefix}.lock")
     file = name.with_name(f".{name.name}")
     try:
@@ -451,6 +483,7 @@ def _lock_output(path: str, prefix: str) -> Callable[[], None]:
         ) from error
 
     def release() -> None:
+        """Remove the lock file, and release the lock."""
         file.unlink(missing_ok=True)
         lock_file.close()
 
@@ -468,6 +501,7 @@ class Ending:
         patches.before_exit(self._conclude)
 
     def _count(self, n_steps_done: int) -> None:
+        """Remember the number of completed steps, unless i-PI is already stopping."""
         if not softexit.triggered:  # i-PI discards a step during which it was stopped
             self._n_steps_done = n_steps_done
 
@@ -476,7 +510,10 @@ class Ending:
         return bool(self._simulation.finished or self._n_steps_done >= self._simulation.tsteps)
 
     def _conclude(self, status: str) -> int:
-        """Say how the run has ended, given the status of i-PI, and return the exit code."""
+        """Print how the run has ended, and return the exit code: 0 complete, 2 failed, 3 stopped.
+
+        *status* is that of i-PI: "success", "restartable" or "bad".
+        """
         if status == "bad":
             sys.stderr.write(f"error: {self._path}: i-PI reports a problem; see its last lines\n")
             return 2
@@ -506,7 +543,7 @@ class HeatCheck:
         return bool((self._simulation.step + 1) % 10 == 0)
 
     def write(self) -> None:
-        """Raise `QuorumError` if a system is too hot."""
+        """Raise `QuorumError` if a check is due and a system is so hot that it has blown up."""
         if self.active():
             for number, system in enumerate(self._simulation.syslist):
                 kelvin = temperature_K(system)
@@ -532,6 +569,7 @@ class SpareRoom:
         original_store = checkpoint.store
 
         def store() -> None:
+            """Note the lengths of the output files, and then let i-PI store its state."""
             if not softexit.triggered:  # first, because `tell` flushes the file, which may fail
                 self._lengths = {stream.name: stream.tell() for stream in self._streams()}
             original_store()
@@ -555,6 +593,7 @@ class SpareRoom:
                 os.truncate(name, length)
 
     def _streams(self) -> Iterator[Any]:
+        """Yield the file objects of all of i-PI's outputs."""
         for output in self._outputs:
             streams = getattr(output, "out", None)
             yield from filter(None, streams if isinstance(streams, list) else [streams])

@@ -105,7 +105,7 @@ class FullLogRatio:
         return total / self._kT
 
     def estimate(self, swap: Swap, coming: Iterable[Coming]) -> float:
-        """Estimate the cost of a swap in kT, or 0; *coming* swaps may join the evaluation."""
+        """Estimate a swap's energy in kT (0 without an estimator), batched with *coming* swaps."""
         s = self._estimate(swap)
         if s is None:
             swaps = [swap, *(later for later, _ in islice(coming, 4 * self._ahead.size))]
@@ -130,6 +130,7 @@ class FullLogRatio:
         return self._try_positions(swapped(self._positions, swap))
 
     def _try_positions(self, positions: np.ndarray) -> float:
+        """Give i-PI the trial *positions* (beads, 3N), and return ln(p(trial)/p(current))."""
         self.motion.beads.q[:] = positions
         self._is_current = False
         return float(self.motion.ensemble.lpens - self._log_p)
@@ -319,6 +320,7 @@ class SwapChain:
         self.blocks = self.trials = 0  # steps of the motion, and trials in them
 
     def _start_learning(self, system: Any, n_steps: int) -> None:
+        """Let the first *n_steps* steps learn moves that combine several swaps in one trial."""
         labels = [str(name) for name in system.beads.names]
         kinds = list(dict.fromkeys([*self.names, *sorted(labels)]))
         self._learned_kinds = np.array([kinds.index(label) for label in labels])
@@ -327,7 +329,7 @@ class SwapChain:
         self._learned = LearnedSwaps(len(self.names), len(kinds), n_steps * self.motion.nxc, key)
 
     def learn_by_default(self, system: Any, n_steps: int) -> None:
-        """Learn chains in the first steps, although the input does not ask for it."""
+        """Learn combined swaps in the first *n_steps* steps, although the input does not ask."""
         self.n_default_learning = n_steps
         self._start_learning(system, n_steps)
 
@@ -349,7 +351,7 @@ class SwapChain:
         self.place(system)
 
     def step(self, step: int | None = None) -> None:
-        """Make the trials of one step. i-PI calls this method."""
+        """Make the swap trials of one step; i-PI calls this method, and *step* is not used."""
         seed, system, number = self.key
         bits = np.random.Philox(key=patches.stream_key(seed, system, 2 * number + 1))
         bits.advance(self.blocks * BLOCK_COUNTERS)
@@ -367,7 +369,7 @@ class SwapChain:
                 info(f" @quorum: atomswap of system {system}: {move}")
 
     def _run_plain(self, n_trials: int) -> tuple[float, list[int]]:
-        """Make a block of single trials; returns their work, and the atom now at each site."""
+        """Try *n_trials* single swaps; return their computing cost, and the atom at each site."""
         seed, system, number = self.key
         key = patches.stream_key(seed, system, 2 * number)
         source = np.random.Philox(key=key, counter=self.trials)
@@ -451,6 +453,7 @@ class _Rearrangements:
         return work
 
     def _evaluate(self, sites: list[int], origins: list[int]) -> tuple[float, float]:
+        """Try the atoms of *origins* at *sites*; return ΔU in eV and the computing cost."""
         self._ratio.begin()
         self._proposed = self._atom_at.copy()
         self._proposed[sites] = self._atom_at[origins]
@@ -461,6 +464,7 @@ class _Rearrangements:
         return -self._kT_eV * log_ratio, self._ratio._count_work()
 
     def _conclude(self, is_accepted: bool, swaps: list[list[int]]) -> None:
+        """Keep or undo the last trial, and count its *swaps*, given as pairs of species indices."""
         chain = self._chain
         for a, b in swaps:
             pair = f"{chain.names[a]}-{chain.names[b]}"
@@ -490,7 +494,7 @@ class SwapOutput:
         return (self._system.simul.step + 1) % self.stride == 0
 
     def write(self) -> None:
-        """Append a row to the table."""
+        """Append a row with the swap counts and the members' energies, if one is due."""
         if not self.active():
             return
         # the mean over beads, if exactly one component sends the energies of members
@@ -551,10 +555,7 @@ class SwapRun:
         self._cheaper = load_quietly(self.estimate) if self.estimate else None
 
     def check(self, where: str, system: Any) -> bool:
-        """Check the swaps of *system*, and return whether it has any.
-
-        Impossible swaps raise `QuorumError`, which begins with *where*.
-        """
+        """Return whether *system* has swaps; impossible ones raise `QuorumError` with *where*."""
         motions = patches.motions(system.motion, "AtomSwap")
         for motion in motions:
             try:
@@ -628,7 +629,7 @@ class SwapRun:
         return n_trials and math.ceil(n_trials / trials_per_step)
 
     def _choose_energies(self, system: Any, chain: SwapChain) -> str:
-        """Let a chain use local energies if possible, and return a text with its method."""
+        """Let a chain use local energies if possible; return words on its method for the log."""
         full = "every trial is evaluated by i-PI, with forces"
         if self.energies == "full":
             return f"{full}: asked for"
