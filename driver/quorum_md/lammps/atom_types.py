@@ -20,7 +20,11 @@ _SAME_DA = 0.1  # cobalt and nickel differ by 0.24 Da
 
 
 def name_types(commands: Commands) -> list[str]:
-    """Return the names that the commands give the atom types; none unless all are elements."""
+    """Return the name of each atom type, from `pair_coeff * *` or `kim interactions`.
+
+    Only commands after the last `pair_style` count. The list is empty unless every name stands for
+    an element, as Cu or O2 does.
+    """
     lists: list[list[str]] = []  # each from the last type to the first
     for words in commands:
         if words[0] == "pair_style":
@@ -34,12 +38,19 @@ def name_types(commands: Commands) -> list[str]:
 
 
 def name_loaded_types(commands: Commands) -> list[str]:
-    """Return `name_types`, or else the elements by the numbers of QUIP or by the type labels."""
+    """Return the names of the atom types in the commands that LAMMPS has run; [] if unknown.
+
+    They come from `name_types`, or else from the atomic numbers of pair_style quip, or else from
+    the type labels.
+    """
     return name_types(commands) or _name_quip_types(commands) or _name_labelled_types(commands)
 
 
 def _name_quip_types(commands: Commands) -> list[str]:
-    """Return the elements whose atomic numbers end the pair_coeff of pair_style quip."""
+    """Return the elements whose atomic numbers end the pair_coeff of pair_style quip.
+
+    The list is empty if the last pair style has no quip, or if a number is no atomic number.
+    """
     names: list[str] = []
     style = ""
     for words in commands:
@@ -54,7 +65,7 @@ def _name_quip_types(commands: Commands) -> list[str]:
 
 
 def _name_labelled_types(commands: Commands) -> list[str]:
-    """Return the labels of the atom types; none unless all are elements."""
+    """Return the labels that `labelmap atom` gives the types; [] unless all name elements."""
     labels: dict[str, str] = {}
     for words in (x for x in commands if [*x[:2]] == ["labelmap", "atom"]):
         labels |= zip(words[2::2], words[3::2], strict=False)
@@ -75,7 +86,11 @@ def element_of(name: str) -> str:
 
 
 def element_by_mass(mass_Da: float, expected: str) -> str:
-    """Return the element with this natural mass, or `expected` if that fits or none does."""
+    """Return the symbol of the element whose natural mass is within 0.1 Da of `mass_Da`.
+
+    The symbol `expected` is returned if its own mass fits, or if no element heavier than hydrogen
+    does.
+    """
     distances_Da = abs(atomic_masses[2:] - mass_Da)  # tables without a mass have 1, as hydrogen
     if abs(look_up_mass_Da(expected) - mass_Da) < _SAME_DA or distances_Da.min() > _SAME_DA:
         return expected
@@ -83,7 +98,11 @@ def element_by_mass(mass_Da: float, expected: str) -> str:
 
 
 def describe_wrong_order(names: Sequence[str], elements: Sequence[str]) -> str:
-    """Return a sentence if a potential names the elements in another order, and otherwise ""."""
+    """Return a message if the potential has the user's elements in another order, or else "".
+
+    `names` are what the potential calls the atom types, and `elements` are what the user calls
+    them. If the two differ in more than order, the result is "" too.
+    """
     found, given = ([*map(element_of, x)] for x in (names[-len(elements) :], elements))
     if found == given or sorted(found) != sorted(given):
         return ""

@@ -56,6 +56,7 @@ class Spares:
         return self
 
     def __exit__(self, *_: object) -> None:
+        """Close all cached instances."""
         self.close()
 
     def close(self) -> None:
@@ -85,12 +86,15 @@ def is_one_pair_style(commands: Iterable[str]) -> bool:
 
 
 def is_transient(command: str) -> bool:
-    """Return whether an instance can be reused after a command."""
+    """Return whether a LAMMPS command leaves no lasting trace, so its instance can be reused."""
     return command.partition(" ")[0] in _TRANSIENT
 
 
 def empty_instance(instance: Any) -> None:
-    """Remove the atoms and all that a job has defined, and end the log."""
+    """Remove the atoms, fixes, computes and variables of a `lammps.lammps`, and end its log.
+
+    The box and the potential remain for the next job.
+    """
     commands = ["log none", "thermo_style one"]
     commands += [f"unfix {name}" for name in instance.available_ids("fix")]
     instance.commands_list(commands)  # a fix removes its own computes
@@ -159,6 +163,11 @@ class FilledBox(Replica):
         return True
 
     def __enter__(self) -> Self:
+        """Empty the log, load the frame and the potential, and call `prepare`.
+
+        An instance from `spares` is reused if this box has one rank and one native pair style, and
+        one with the same settings is there. Otherwise a new instance is opened.
+        """
         if self.comm.rank == 0:
             self.log.parent.mkdir(parents=True, exist_ok=True)
             self.log.unlink(missing_ok=True)
@@ -178,6 +187,11 @@ class FilledBox(Replica):
         return self
 
     def __exit__(self, failure: object = None, *_: object) -> None:
+        """Close the instance, or empty it and hand it to `spares` if it can be reused.
+
+        It is never reused after an error; `failure` is the type of the exception that ended the
+        `with` block, or None.
+        """
         if self.spares and self.is_reusable and self.lmp and not (failure or self.failed):
             self.get(lambda: empty_instance(self.lmp))
             self.spares.keep(self._identify(), Spare(self.lmp, self.pair_commands))
@@ -192,6 +206,7 @@ class FilledBox(Replica):
 
     @property
     def _is_triclinic(self) -> bool:
+        """True if LAMMPS needs a triclinic box: the cell is tilted, or may shear later."""
         return bool(self.may_shear or np.tril(self.frame.cell_A, -1).any())
 
     def execute(self, command: str) -> None:
@@ -203,6 +218,7 @@ class FilledBox(Replica):
         """Add the commands of a subclass, once the atoms and the potential are defined."""
 
     def _refill(self, spare: Spare) -> None:
+        """Take over an emptied instance that has the potential, and load this box's frame."""
         self.lmp = spare.instance
         self.pair_commands = spare.pair_commands
         self.do(f"log {scripts.path_word(self.log)} append", "echo log")
@@ -280,7 +296,7 @@ class FilledBox(Replica):
         return np.array([[x, 0, 0], [xy, y, 0], [xz, yz, z]])
 
     def make_guard(self, pressure_GPa: float) -> CollapseGuard:
-        """Return a guard against a collapse from the present volume."""
+        """Return a `CollapseGuard` for this box, which takes its present volume as the start."""
         symbols = [self.potential.table.elements[k - 1] for k in self.frame.types]
         return CollapseGuard(symbols, self.volume_A3, pressure_GPa)
 
@@ -308,6 +324,11 @@ class FilledBox(Replica):
         return is_found
 
     def _find_minimum(self, pressure_GPa: float, is_guess: bool) -> bool:
+        """Scale the box to a minimum of U + PV, and return whether one was found.
+
+        If `is_guess` is set, the search starts from the best of the present box and two smaller
+        ones. If the box collapses, the search is repeated once from a larger box.
+        """
         first_A = self.cell_A
         guard = self.make_guard(pressure_GPa)
         # the radii of some metals are so large that a model's energy falls outwards from there
@@ -325,12 +346,16 @@ class FilledBox(Replica):
         return False
 
     def _scale_to_enthalpy_eV(self, factor: float, pressure_GPa: float) -> float:
-        """Scale the box, and return its U + PV."""
+        """Multiply all lengths of the box by `factor`, and return U + PV of the whole box then."""
         self.scale(factor)
         return float(self.set_up() + pressure_GPa / EV_A3_GPA * np.linalg.det(self.cell_A))
 
     def _descend(self, pressure_GPa: float, guard: CollapseGuard) -> bool:
-        """Scale the box in small steps, and return whether they have reached a minimum."""
+        """Scale the box in steps of 2 % towards lower U + PV; return whether it reached a minimum.
+
+        The box stays at the lowest point found. The search gives up after `_MOST_SCANS` steps, and
+        `guard` raises `CollapseError` if the box collapses or explodes on the way.
+        """
         here_eV = self._scale_to_enthalpy_eV(1.0, pressure_GPa)
         step = 1 / _SCAN_FACTOR
         for number in range(_MOST_SCANS):
@@ -363,7 +388,11 @@ def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
 
 @contextmanager
 def trial_log(file: InputFile[Any]) -> Iterator[Path]:
-    """Yield a temporary log path for testing a potential; errors then cite its run file."""
+    """Yield the path of a temporary LAMMPS log, for a `with` block that tests a potential.
+
+    A `QuorumError` in the block is raised again as an error in the table [potential] of the run
+    file `file`, unless it is a `TableError` already.
+    """
     with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
         try:
             yield Path(folder) / "log.lammps"

@@ -37,7 +37,10 @@ class ProbedFrame(NamedTuple):
 
 
 def read_probed_frame(folder: Path) -> ProbedFrame | None:
-    """Return the probe that a folder keeps, if any; raises `QuorumError` if it is damaged."""
+    """Read the frame and probe in a folder's probe.json; None if there is no such file.
+
+    Raises `QuorumError` if the file is damaged.
+    """
     if not (folder / FILE).exists():
         return None
     content = FORMAT.read(folder / FILE, RESTORE)

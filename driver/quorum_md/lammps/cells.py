@@ -111,8 +111,8 @@ def _order_for_fluorite(formula: str) -> str:
 def correct_former_formula(structure: str, formula: str) -> str:
     """Return an antifluorite formula with its rarer element first, as SiMg2 for Mg2Si.
 
-    Returns "" for any other structure or formula. Old folders may have such a crystal with its
-    atoms on the wrong sites; see `FORMER_ANTIFLUORITE`.
+    Returns "" unless `structure` is "fluorite" and the formula has the form A2B. Old folders may
+    have such a crystal with its atoms on the wrong sites; see `FORMER_ANTIFLUORITE`.
     """
     counts = counts_of(formula)
     if structure != "fluorite" or [*counts.values()] != [2, 1]:
@@ -153,8 +153,8 @@ def on_grid(values: Any, n_per_unit: float) -> list[Any]:
 def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
     """Raise `QuorumError` unless a melt has the composition of the crystal, within one atom.
 
-    `table` names the crystal's table in the run file. Its `_melt` is the formula of the melt in
-    [phases], if there is one.
+    `table` names the crystal's table in the run file `file`. That table's `_melt` is the formula of
+    the melt in [phases]; if there is none, nothing is checked.
     """
     if not (formula := getattr(file.settings, table)._melt):
         return

@@ -37,18 +37,25 @@ class CollapseError(QuorumError):
     """Atoms have fallen into a hole of their potential."""
 
     def __init__(self, finding: str) -> None:
+        """Build the message from the symptom `finding`, such as "the forces diverge"."""
         super().__init__(f"{finding}, which suggests a hole in the potential")
 
 
 def _compute_repulsion_eV(first: ArrayLike, second: ArrayLike, distances_A: Array) -> Array:
-    """Return the energy of two screened nuclei with these atomic numbers."""
+    """Return the ZBL repulsion of two nuclei with the atomic numbers `first` and `second`."""
     reduced = distances_A * (np.power(first, 0.23) + np.power(second, 0.23)) / 0.4685
     screening = sum(weight * np.exp(-rate * reduced) for weight, rate in _SCREENING)
     return np.asarray(COULOMB_EV_A * np.multiply(first, second) * screening / distances_A)
 
 
 def _find_overlaps(atoms: Atoms) -> tuple[Integers, Array, Array]:
-    """Return the pairs (n, 2) whose nuclei repel strongly, their vectors and distances in Å."""
+    """Find the pairs of atoms that are closer than in any chemical bond.
+
+    These are much closer than the mean spacing, and their ZBL repulsion exceeds `_PAIR_EV`.
+
+    Returns:
+        Their indices (n, 2), vectors (n, 3) and distances (n,) in Å; n is 0 if there are none.
+    """
     reach_A = _PAIR_SPACINGS * np.cbrt(atoms.get_volume() / len(atoms))
     finder = NeighborList(cutoff=reach_A, full_list=False, n_threads=1)
     pairs, vectors_A, distances_A = finder.compute(atoms.positions, atoms.cell.array, True, "PDd")

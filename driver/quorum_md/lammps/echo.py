@@ -26,7 +26,11 @@ _KIM_FOLDER = re.compile(r"[^\s\"']*/kim-[a-z-]+-directory-\w+")
 
 
 def read_echo(replica: Replica) -> list[list[str]]:
-    """Return the words of the logged commands that may define a potential, with numeric types."""
+    """Return the commands in a replica's log that may define a potential, as lists of words.
+
+    Type labels in `pair_coeff` are replaced by type numbers. All ranks of the replica must call
+    this.
+    """
     replica.lmp.flush_buffers()
     text = replica.log.read_text(errors="replace") if replica.comm.rank == 0 else ""
     commands = []
@@ -82,7 +86,10 @@ def write_out(
 
 
 def _keep_kim_files(script: str) -> str:
-    """Return a script that names copies of the files which OpenKIM removes when LAMMPS closes."""
+    """Copy the OpenKIM folders that script text names, and return it with the copies' paths.
+
+    OpenKIM removes its folders when LAMMPS closes, whereas the copies last until Python exits.
+    """
     for folder in {*_KIM_FOLDER.findall(script)}:
         copy = tempfile.mkdtemp(prefix="quorum-")
         atexit.register(shutil.rmtree, copy, ignore_errors=True)

@@ -97,6 +97,10 @@ def attach(
     weak_lmp = weakref.ref(lmp)  # a strong reference would keep the instance from closing
 
     def callback(caller: Any, step: int, n: int, tag: Array, x: Array, f: Array) -> None:
+        """Fill `f` with the forces on the `n` atoms with IDs `tag` and positions `x`.
+
+        LAMMPS calls this at each step. An error is stored in `failures`, and ends the run.
+        """
         f[:] = 0.0
         lmp = weak_lmp()
         if failures or lmp is None:  # the run ends after this step
@@ -127,10 +131,15 @@ def own_blas() -> Iterator[None]:
 
 
 def _raising(method: Callable[..., Any], failures: list[QuorumError]) -> Callable[..., Any]:
-    """Wrap a method of `lammps.lammps`, so that it raises errors that the callback stored."""
+    """Wrap a method of `lammps.lammps`, so that it raises errors that the callback stored.
+
+    `failures` is the list to which the callback of `fix external` appends, as an exception cannot
+    pass through C++. The error is removed from it when it is raised.
+    """
 
     @functools.wraps(method)
     def call(*args: Any, **kwargs: Any) -> Any:
+        """Call the method, and then raise any error that was stored meanwhile."""
         result = method(*args, **kwargs)
         if failures:
             raise failures.pop()
@@ -142,7 +151,18 @@ def _raising(method: Callable[..., Any], failures: list[QuorumError]) -> Callabl
 def _apply(
     lmp: Any, fix: str, potential: Potential, symbol_of_type: Array, tag: Array, x: Array, f: Array
 ) -> None:
-    """Set forces, energies and virial of the atoms with these IDs and positions."""
+    """Evaluate the potential on LAMMPS's atoms, and hand the results to `fix external`.
+
+    The fix gets the total and member energies, any per-atom energies, and the virial (NaN if the
+    model has none). Raises `QuorumError` if there are no atoms, or if a fix inserts and deletes
+    atoms.
+
+    Args:
+        fix: ID of that fix.
+        symbol_of_type: Chemical symbols, indexed by the atom type, which counts from 1.
+        tag, x: IDs (N,) and positions (N, 3) of the atoms, in LAMMPS's order.
+        f: Array (N, 3) that is overwritten with the forces, in LAMMPS's units.
+    """
     if lmp.extract_setting("nall") < len(x) or not len(x):
         raise QuorumError("LAMMPS has no atoms; expected at least one")
     if any(re.match("Fix[A-Za-z]+:", name or "") for name in lmp.available_ids("group")):

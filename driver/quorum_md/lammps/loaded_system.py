@@ -58,6 +58,7 @@ def describe_changes(before: Snapshot, after: Snapshot) -> str:
         return "the number of atoms"
 
     def differ(columns: int | slice) -> bool:
+        """Return whether these columns of the atoms' rows have changed by more than rounding."""
         return not np.allclose(before.rows[:, columns], after.rows[:, columns], _ROUNDING, 1e-12)
 
     shifts_A = after.rows[:, X] - before.rows[:, X]
@@ -80,15 +81,18 @@ class ScriptWatch:
     """Compares the system before and after the scripts of every `Replica.build`."""
 
     def __init__(self, replica: Replica) -> None:
+        """Install the two hooks of `replica` that run before and after its scripts."""
         self.changes = ""  # those of the last build
         self.replica = replica
         replica.before_scripts = self._remember
         replica.before_set_up = self._compare
 
     def _remember(self) -> None:
+        """Store a snapshot of the system as the restart file has it, before the scripts run."""
         self._before = take_snapshot(self.replica)
 
     def _compare(self) -> None:
+        """Set `changes` to what the scripts have altered since `_remember`; "" if nothing."""
         self.changes = describe_changes(self._before, take_snapshot(self.replica))
 
 
@@ -99,7 +103,11 @@ _VALUE = "quorum_value"
 
 
 def read_settings(replica: Replica) -> Script:
-    """Parse the commands in a replica's log, and evaluate the variables that are constant."""
+    """Parse the commands in a replica's log, and evaluate the variables that are constant.
+
+    Only variables that scale the potential or that a fix uses are evaluated, and none that depends
+    on time. All ranks of the replica must call this.
+    """
     replica.lmp.flush_buffers()
     script = read_script_of_state(replica.log) if replica.comm.rank == 0 else None
     script = replica.comm.bcast(script)
@@ -149,12 +157,16 @@ class _Selector:
     """Finds the atoms on which a fix acts."""
 
     def __init__(self, replica: Replica) -> None:
+        """Read from the replica's log which of its groups are dynamic."""
         self.replica = replica
         groups = (words for words in read_echo(replica) if words[0] == "group")
         self._dynamic = {words[1] for words in groups if words[2:3] == ["dynamic"]}
 
     def select(self, fix: Fix) -> Mask:
-        """Return (N,) the atoms of its group and region; any atom may enter a dynamic group."""
+        """Return a mask (N,) of the atoms that are in the group of `fix`, and in its region if any.
+
+        A dynamic group counts as all atoms, since any atom may enter it.
+        """
         from lammps import LMP_VAR_ATOM
 
         replica = self.replica
@@ -168,7 +180,12 @@ class _Selector:
 
 
 def _find_held(script: Script, selector: _Selector, velocities: Array) -> Mask:
-    """Return a mask (N, 3) of the fixed coordinates: not integrated, or at rest without force."""
+    """Return a mask (N, 3) of the atomic coordinates that the dynamics cannot change.
+
+    A coordinate is fixed if no fix integrates its atom, or if a fix such as `setforce` removes its
+    force and its entry in `velocities` (N, 3) is zero. A fix of unknown style is assumed to
+    integrate.
+    """
     fixes = script.fixes.values()
     held = np.ones(velocities.shape, dtype=bool)
     for fix in (x for x in fixes if x.has_role(Role.INTEGRATOR) or x.row is UNKNOWN_STYLE):
@@ -181,11 +198,16 @@ def _find_held(script: Script, selector: _Selector, velocities: Array) -> Mask:
 
 
 def _list_swaps(fix: Fix, replica: Replica, selector: _Selector) -> Iterator[Swaps]:
-    """Yield the sets of types that a fix exchanges."""
+    """Yield each set of atom types that a fix exchanges, with the atoms that it may choose.
+
+    A fix with the keyword `pairs` gives one set for each pair of non-zero weight. Nothing is
+    yielded if the fix is no swap fix, or makes no trials.
+    """
     if not fix.has_role(Role.SWAPS) or number_of(fix.args[1], {}) == 0:  # no trials
         return
 
     def name(word: str) -> str:
+        """Return "type 2", for example, for an atom type given by its number or its label."""
         number = word if word.isdecimal() else f"label2type(atom,{word})"
         return f"type {replica.evaluate_factor(number, _VALUE):g}"
 

@@ -51,7 +51,7 @@ def group_terms(terms: Sequence[Term], forces_eV_A: Array) -> Groups:
     """Group the terms into K members with similar forces; [] if they form no committee.
 
     Each grouped term has the factor 1/K. `forces_eV_A` (N, 3) are the forces of the whole
-    potential, whose other terms all members share.
+    potential, whose other terms all members share. The result is also [] if several K fit.
     """
     committees = []
     for size in range(2, len(terms) + 1):
@@ -64,12 +64,18 @@ def group_terms(terms: Sequence[Term], forces_eV_A: Array) -> Groups:
 
 
 def select_terms(terms: Sequence[Term], size: int) -> list[Term]:
-    """Return the terms that have the factor of a committee of this size."""
+    """Return the terms whose factor is 1/`size` within rounding, as in a committee of that size."""
     return [x for x in terms if abs(x.factor * size - 1) <= _FACTOR_TOLERANCE]
 
 
 def _list_splits(terms: list[Term], size: int) -> Iterator[Groups]:
-    """Yield the ways in which a script may have listed the terms of so many members."""
+    """Yield the plausible ways to divide the terms of hybrid/scaled among `size` members.
+
+    If each style occurs `size` times, member k gets the kth term of each. Otherwise, if just `size`
+    terms act on all pairs of types, each of these is a member. Failing that, surplus terms are
+    divided into consecutive runs, or dealt out in turn. Nothing is yielded if none of these
+    applies.
+    """
     if {*Counter(x.name.split()[0] for x in terms).values()} == {size}:
         by_style = sorted(terms, key=lambda x: x.name.split()[0])
         yield [by_style[k::size] for k in range(size)]
@@ -90,7 +96,11 @@ def sum_forces_eV_A(groups: Groups) -> Array:
 
 
 def measure_deviation(groups: Groups, forces_eV_A: Array) -> float:
-    """Return the largest distance of a group's forces from the mean, relative to the total ones."""
+    """Return how much the forces of the groups of terms disagree with each other.
+
+    This is the largest norm of a group's forces minus the mean over the groups, divided by the norm
+    of `forces_eV_A` (N, 3), the forces of the whole potential.
+    """
     own_eV_A = sum_forces_eV_A(groups)
     distances_eV_A = np.linalg.norm(own_eV_A - own_eV_A.mean(axis=1, keepdims=True), axis=0)
     return float(distances_eV_A.max() / (np.linalg.norm(forces_eV_A) + 1e-12))
@@ -139,7 +149,11 @@ class Part(NamedTuple):
 
 
 def list_parts(commands: Commands, n_types: int) -> list[Part]:
-    """Return the parts of the last pair style; none if it is no hybrid, or depends on a branch."""
+    """Return the sub-styles of the last `pair_style` command, for a box of `n_types` atom types.
+
+    The list is empty if that style is no hybrid, or if the commands have several pair styles and an
+    `if` or `jump` that may choose between them.
+    """
     starts = [k for k, words in enumerate(commands) if words[0] == "pair_style" and words[1:]]
     has_branches = any(words[0] in ("if", "jump") for words in commands)
     if not starts or (has_branches and len(starts) > 1):

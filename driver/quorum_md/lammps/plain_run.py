@@ -44,7 +44,11 @@ def integrator(freedom: str, pressure: object, time: str, kelvin: object, more: 
 
 
 def _run_in_process(comm: Any, folder: Path, script: Path, log: Path, output: Path) -> int:
-    """Run a script by the Python module of LAMMPS; return the exit code that `lmp` would have."""
+    """Run a script by the Python module of LAMMPS; return 0, or 1 if it fails, as `lmp` would.
+
+    LAMMPS works in `folder`, on the MPI communicator `comm`. It writes its log to `log`, and what
+    it would print to `output`.
+    """
     from lammps import lammps
 
     announce()
@@ -119,7 +123,11 @@ class PlainRun:
         return Reason(Kind.RUN_FAILS, failure, level="invalid")
 
     def _run_lammps(self, title: str, ranks: int) -> int:
-        """Write the input files, run LAMMPS, and return its exit code."""
+        """Write the input files, run LAMMPS, and return its exit code; arguments as in `run`.
+
+        With `comm`, LAMMPS runs in this process. Otherwise a run on one rank without extra
+        arguments uses a reusable server if possible, and any other run starts `lmp`.
+        """
         root, stem = self.potential.root, self.stem.absolute()
         source, log, output = (stem.with_suffix(suffix) for suffix in (".in", ".log", ".txt"))
         if self.restart is None:
@@ -144,7 +152,14 @@ class PlainRun:
         )
 
     def _script(self) -> str:
+        """Return the text of STEM.in, the whole LAMMPS input of this run.
+
+        The run starts from `restart` if there is one, and otherwise from STEM.data with new
+        velocities.
+        """
+
         def word(suffix: str) -> str:
+            """Return the path of the run's file with this suffix, quoted for a LAMMPS command."""
             return path_word(self.stem.with_suffix(suffix), self.potential.root)
 
         potential = self.potential
@@ -181,9 +196,14 @@ class PlainRun:
         return "\n".join(filter(None, lines)) + "\n"
 
     def _dynamics(self) -> list[str]:
-        """Return the commands that start thermostat, barostat and swaps, and equilibrate."""
+        """Return the commands that start the thermostat, the barostat and any swaps.
+
+        With `settling_steps`, they also melt the atoms at `start_K` in the fixed box, cool them to
+        `temperature_K`, and equilibrate them with the barostat.
+        """
 
         def bath(kelvin: float, seed: int) -> str:
+            """Return the thermostat command: temp/csvr if `keeps_dynamics`, or else Langevin."""
             words = f"{kelvin:.10g} {kelvin:.10g} {self.times[0]} {seed}"
             style = f"temp/csvr {words}" if self.keeps_dynamics else f"langevin {words} zero yes"
             return f"fix bath all {style}"
@@ -201,7 +221,10 @@ class PlainRun:
         return [*heating, *cooling, move, self.swaps, settle]
 
     def _halt_explosion(self) -> list[str]:
-        """Halt before an atom leaps over the box, at which LAMMPS would crash this process."""
+        """Return commands that halt the run once its temperature shows an explosion.
+
+        Otherwise an atom would leap over the box, at which LAMMPS would crash this process.
+        """
         most_K = max(_MOST_HEATING * max(self.temperature_K, self.start_K), _HARMLESS_K)
         return [
             f'variable is_exploding equal "!(temp < {most_K:g})"',

@@ -51,7 +51,7 @@ def lammps_date(version: str) -> str:
 
 
 def package_folder(name: str) -> Path:
-    """Find the folder of an installed package without importing it."""
+    """Find the folder of a Python package without importing it; `QuorumError` if it is missing."""
     spec = importlib.util.find_spec(name)
     if spec is None or not spec.submodule_search_locations:
         cure = how_to_install_lammps() if name == "lammps" else "run `pip install quorum-md`"
@@ -60,7 +60,7 @@ def package_folder(name: str) -> Path:
 
 
 def _torch_folder() -> Path:
-    """Folder with torch's include/ and lib/: the package, or the environment for conda's torch."""
+    """Return the folder with torch's include/ and lib/: the package, or conda's environment."""
     package = package_folder("torch")
     library = package / "lib" / "libtorch_cpu.so"
     return package if (package / "include" / "ATen").is_dir() else library.resolve().parents[1]
@@ -91,7 +91,11 @@ def own_program(lmp: str | Path | None = None) -> Path | None:
 
 
 def _folder_name(lmp: str | Path | None) -> str:
-    """Return lammps-HASH-HASH, from the sources and versions, and from the package's path."""
+    """Return the name of the plugin's build folder, lammps-HASH-HASH; `lmp` is as in `build`.
+
+    The first hash covers the sources, the versions of LAMMPS and the libraries, and the Python
+    environment. The second covers the path of this package.
+    """
     versions = [f"{name} {installed_version(name)}" for name in NEEDED]
     if program := own_program(lmp):  # to ask for its release would take a start of MPI
         status = program.stat()
@@ -109,6 +113,7 @@ def build_folder(lmp: str | Path | None = None) -> Path:
 
 
 def _is_whole(folder: Path) -> bool:
+    """Return whether a build folder has all files of the plugin, each intact and safe to load."""
     return all(native.is_sound(folder / name) for name in _PARTS)
 
 
@@ -155,7 +160,10 @@ def announce() -> None:
 
 
 def has_former_plugin() -> bool:
-    """Return whether the cache holds a plugin of this installation, found by its data path."""
+    """Return whether the cache has a plugin that this installation built, for any versions.
+
+    Such a library is recognised by the path of this package's data folder, which is compiled in.
+    """
     kept = native.cache_folder().glob("lammps-*/*.so")
     marks = os.fsencode(f"{DATA}/"), os.fsencode(f"{DATA}\0")
     for path in kept:
@@ -178,7 +186,7 @@ def describe_outdated() -> str:
 
 
 def is_only_rank() -> bool:
-    """Return whether this process has no other MPI ranks, which would wait for its compiler."""
+    """Return whether this process is the only MPI rank, so that compiling delays no others."""
     mpi = sys.modules.get("mpi4py.MPI")
     if mpi and mpi.Is_initialized() and not mpi.Is_finalized():
         return bool(mpi.COMM_WORLD.size == 1)
@@ -204,7 +212,11 @@ def use_shipped_potentials() -> None:
 
 
 def _load_libraries() -> None:
-    """Give pip's LAMMPS the libraries that the loader misses: MPI, and a newer C++ runtime."""
+    """Give pip's LAMMPS the libraries that the loader misses: MPI, and a newer C++ runtime.
+
+    In the `lmp` launcher script, the runtime is added to LD_PRELOAD for the program that it starts,
+    if PLUMED or torch needs that. In any other process, the libraries are loaded directly.
+    """
     if Path(sys.argv[0]).name == "lmp":  # the script that starts the program
         libraries = [plumed.named_kernel()]
         with suppress(QuorumError):
@@ -331,10 +343,12 @@ def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
     """Return the compiler calls that build the libraries in `folder`; run them in the sources."""
 
     def unit(name: str, *options: str) -> list[str]:
+        """Return the call that compiles NAME.cpp to an object file, with further `options`."""
         common = [*tools.compiler, "-std=c++17", "-fPIC", "-I.", *options]
         return [*common, "-c", f"{name}.cpp", "-o", f"{folder}/{name}.o"]
 
     def library(name: str, *parts: str) -> list[str]:
+        """Return the call that links the object files `parts` into the shared library `name`."""
         objects = (f"{folder}/{part}" for part in parts)
         return [*tools.compiler, "-shared", *objects, "-o", f"{folder}/{name}"]
 
@@ -436,7 +450,12 @@ def _compile(
     lmp: str | Path | None,
     source: str | Path | None,
 ) -> None:
-    """Compile the plugin into a folder, and try it in a LAMMPS that is not pip's."""
+    """Compile the plugin into the folder `target`; the other arguments are as in `build`.
+
+    Unless `force` is set, a cached build of the same sources and versions supplies the files that
+    contain no paths. With a LAMMPS that is not pip's, a test run of 10 steps follows. If that
+    fails, `target` is removed and `QuorumError` is raised.
+    """
     tools, path = toolchain(lmp, source), own_program(lmp)
     program = path and lammps_program.ask(path)
     headers = tools.lammps_includes[0]
@@ -455,6 +474,7 @@ def _compile(
     twin = None if force else next(filter(_is_whole, twins), None)
 
     def calls(folder: Path) -> list[list[str]]:
+        """Return the commands that build in `folder`, copying from a twin build if there is one."""
         if twin is None:
             return commands(tools, folder)
         copy = ["cp", *(str(twin / name) for name in _PORTABLE), str(folder)]

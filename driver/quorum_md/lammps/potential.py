@@ -80,6 +80,7 @@ class PotentialTable:
     device: str = "cpu"  # where the model runs: cpu, cuda, cuda:1, …
 
     def __post_init__(self) -> None:
+        """Raise `QuorumError` if a key has an invalid value, or if keys contradict each other."""
         self._check_source()
         one_of("units", self.units, LAMMPS_UNITS)
         one_of("atom_style", self.atom_style, ATOM_STYLES)
@@ -91,7 +92,11 @@ class PotentialTable:
         expect(good, "masses_Da", self.masses_Da, "0.1 to 10000 Da")
 
     def _check_source(self) -> None:
-        """Check that model, script, driven_by and device fit each other."""
+        """Raise `QuorumError` unless the keys model, script, driven_by and device fit together.
+
+        The table needs either a model or a script, or both with driven_by = "script". Only a model
+        can have a driving member, or a device other than the CPU.
+        """
         driver = self.driven_by
         if driver == "script":
             if not (self.model and self.script):
@@ -204,7 +209,7 @@ class ForceField:
 
     @cached_property
     def scorer(self) -> Scorer | None:
-        """The model that scores the frames, if the script drives."""
+        """The model that evaluates the frames if driven_by is "script", and otherwise None."""
         table = self.table
         if table.driven_by != "script":
             return None
@@ -245,7 +250,11 @@ class ForceField:
         return {digest: name for name, digest in self.files.items() if name.endswith(".pt")}
 
     def describe_files(self) -> list[str]:
-        """Return a sentence on the files that a script reads or a pattern matches, if any."""
+        """Return a list with one sentence that names the potential's files; [] if it has none.
+
+        These are the files that the script's `pair_…` commands read, or that the model's pattern
+        matches. The file that the user has named is left out.
+        """
         lines = self.written_out.lines if self.table.script else ()
         words = [x for line in lines if line.words[0].startswith("pair_") for x in line.words]
         with chdir(self.root):
@@ -323,7 +332,15 @@ def with_elements(
 def _choose_elements(
     file: InputFile[Any], table: PotentialTable, of_phases: Sequence[str]
 ) -> tuple[str, ...]:
-    """Return the elements of a script whose table has none. The probe checks them in LAMMPS."""
+    """Return the element of each atom type, for a [potential] with a script but no `elements`.
+
+    These are the elements that the script names, or else the single one in `of_phases`, the symbols
+    of the simulated phases. The probe checks them in LAMMPS later.
+
+    Raises:
+        QuorumError: The script names no elements although the phases have several, or it lacks one
+            of theirs. The message cites the run file `file`.
+    """
     named = _read_elements(file, table)
     if not named and len(of_phases) > 1:
         advice = f"give {' and '.join(of_phases)} in the script's order"
@@ -336,7 +353,12 @@ def _choose_elements(
 
 
 def _read_elements(file: InputFile[Any], table: PotentialTable) -> tuple[str, ...]:
-    """Return the elements that a script names; none if two types of one element may differ."""
+    """Read from the script of `table` which element each atom type stands for.
+
+    The tuple is empty if the script names no elements, or if two types of one element may differ:
+    by their names, by several `pair_coeff` commands, or by charges. The run file `file` resolves
+    the script's path.
+    """
     values: dict[str, str] = {}
     commands = []
     for line in scripts.read_script(file.place, table.script, f"{file.path}: [potential]: script"):
@@ -352,7 +374,10 @@ def _read_elements(file: InputFile[Any], table: PotentialTable) -> tuple[str, ..
 
 
 def line_error(file: InputFile[Any], line: Line, text: str) -> QuorumError:
-    """Return an error with the message `text` about a line of the script in [potential]."""
+    """Build an error about a `line` of the potential's script, with the message `text`.
+
+    The error cites the table [potential] of the run file `file`. The caller raises it.
+    """
     place = f"{line.file}, line {line.number}" if line.number else line.file
     return file.error("potential", f"script: {place}: {text}")
 
@@ -415,6 +440,13 @@ def force_field_of_model(
 
 
 def _read_force_field(file: InputFile[Any], table: PotentialTable, command: str) -> ForceField:
+    """Read and check the LAMMPS script of a [potential] table; arguments as in `read_force_field`.
+
+    Raises:
+        QuorumError: A line of the script names a missing potential file, does what the workflow
+            does itself (box, atoms, fixes, runs), cannot be moved before the box, or sets charges
+            that the atom style lacks.
+    """
     name, where = table.script, f"{file.path}: [potential]: script"
     lines = scripts.read_script(file.place, name, where)
     text = scripts.read_for_lammps(file.place, name, where, edit=scripts.without_output)
@@ -441,6 +473,7 @@ def _read_force_field(file: InputFile[Any], table: PotentialTable, command: str)
             raise line_error(file, line, problem)
 
     def is_written_out(line: Line) -> bool:
+        """Return whether a line is an `include` whose commands are already among the lines."""
         return line.words[0] == "include" and file.place(unquoted(line.words[-1])).is_file()
 
     return _assemble_force_field(
@@ -474,7 +507,13 @@ def of_model(root: Path, table: PotentialTable) -> ForceField:
 def _assemble_force_field(
     table: PotentialTable, root: Path, lines: list[Line], text: str
 ) -> ForceField:
-    """Build a force field from commands, adding the hashes of their files and the masses."""
+    """Build a force field from commands, adding the hashes of their files and the masses.
+
+    Args:
+        root: Folder in which LAMMPS runs.
+        lines: All commands of the potential, with included files written out.
+        text: The script that follows the box.
+    """
     used = tuple(line for line in lines if not scripts.OUTPUT.fullmatch(line.words[0]))
     files = scripts.named_files(root.joinpath, lines)
     potential = ForceField(table, root, used, text, files, (*lines,))
@@ -528,7 +567,10 @@ def with_isotopes(
 
 
 def _read_script_masses_Da(file: InputFile[Any], table: PotentialTable) -> dict[int, float]:
-    """Read the masses that the table's script sets, by atom type."""
+    """Read the masses that the script of `table` sets, by atom type; {} without a script.
+
+    The run file `file` resolves the script's path. Masses that a pair style sets are left out.
+    """
     if not table.script:
         return {}
     lines = scripts.read_script(file.place, table.script, f"{file.path}: [potential]: script")

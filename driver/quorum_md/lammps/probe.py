@@ -40,7 +40,11 @@ _DEEPMD_MODEL = re.compile(r".+\.(pb|pth|pte|pt2?|savedmodel|json)[\"']?")
 
 
 def list_deepmd_warnings(commands: Commands) -> list[str]:
-    """Return sentences on models that DeePMD leaves unused, and on types that it does not name."""
+    """Return warnings about DeePMD commands in the last pair style; [] if there are none.
+
+    One kind says that only the first of several model files gives the forces. The other says that a
+    `pair_coeff` names no elements.
+    """
     starts = [k for k, words in enumerate(commands) if words[0] == "pair_style"]
     if not starts:
         return []
@@ -98,7 +102,7 @@ class Probe:
     faults: tuple[str, ...] = ()  # for which a new run is refused; see `refuse_unless_begun`
 
     def warn(self, name: str) -> None:
-        """Issue all warnings, for the potential of this name."""
+        """Issue each fault and warning as a `QuorumWarning`, headed by the potential's `name`."""
         for warning in filter(None, [*self.faults, *self.warnings, self.committee_warning]):
             warn(f"{name}: {warning}")
 
@@ -127,7 +131,10 @@ class Probe:
         )
 
     def describe_files(self, root: Path, given: str) -> list[str]:
-        """Return a sentence, if any, on the files other than `given`; paths start at `root`."""
+        """Return a list with one sentence that names the potential's files; [] if it has none.
+
+        The file `given`, which the user has named, is left out. Relative paths start at `root`.
+        """
         names = (x for x in self.files if (root / x).resolve() != (root / given).resolve())
         return scripts.describe_files(root.joinpath, names)
 
@@ -137,7 +144,7 @@ class Probe:
         return ", ".join(x for x in now if now[x] != self.files[x]) or "the potential"
 
     def describe_change(self, former: Probe) -> str:
-        """Return how the results differ from former ones by more than rounding, or else ""."""
+        """Say how the results differ from those of a `former` probe; "" if only by rounding."""
         if len({(x.energies_eV.shape, x.forces_eV_A.shape) for x in (self, former)}) > 1:
             return "it had another number of members"
         limit_eV_A = _TOLERANCE * former.forces_eV_A.std(axis=(1, 2)).max() + 1e-9
@@ -153,13 +160,16 @@ class Probe:
 
 
 def read_probes(folders: Iterable[Path]) -> list[Probe]:
-    """Read the probes stored in folders; a replica exchange has one for each state."""
+    """Read the probes stored in folders, skipping any folder without a probe.json.
+
+    The folder of a replica exchange gives one probe for each state.
+    """
     contents = (FORMAT.read(x / FILE, RESTORE) for x in folders if (x / FILE).exists())
     return [Probe.from_json(x) for content in contents for x in content.get("states", [content])]
 
 
 def read_warnings(folders: Iterable[Path]) -> list[str]:
-    """Return the warnings on atom types that the probes in some folders keep, as lines."""
+    """Return the faults and warnings of the probes in some folders, as lines for a report."""
     warnings = (x for probe in read_probes(folders) for x in (*probe.faults, *probe.warnings))
     return [*dict.fromkeys(f"warning: the potential: {x}" for x in warnings)]
 
@@ -170,12 +180,16 @@ def judge_faults(faults: Iterable[str]) -> list[Reason]:
 
 
 def hash_files(words: Iterable[str], root: Path = Path()) -> dict[str, str]:
-    """Return the SHA-256 for each word that names a file of a potential."""
+    """Map each of the `words` that names a file to its SHA-256; paths start at `root`."""
     return {x: sha256_of(path) for x, path in scripts.find_files(root.joinpath, words).items()}
 
 
 def _list_file_words(replica: Replica) -> list[str]:
-    """Return the words that may name the files of a potential. Only the first rank may call it."""
+    """Return the words that may be names of the files from which a replica's potential is read.
+
+    They come from its `pair_…` commands, from the list of model files in its log, and from its
+    scorer. Only the first rank may call this.
+    """
     commands = (words for words in replica.pair_commands if words[0].startswith("pair_"))
     names = [unquoted(x) for words in commands for x in words if "." in x]
     for line in replica.log.read_text(errors="replace").splitlines():
@@ -288,7 +302,11 @@ def refuse_unless_begun(problem: str, is_begun: bool) -> list[str]:
 
 
 def _check_stress(replica: Replica) -> str:
-    """Return `describe_wrong_stress` for a model that drives a barostat; the frame is kept."""
+    """Return a message if a model's stress is not the derivative of its energy, or else "".
+
+    The test scales the box a little, and restores the frame afterwards. It is made only if the run
+    relies on the stress, and uses pair_style quorum without a later `kspace_style`.
+    """
     styles = [x for x in replica.pair_commands if x[0] in ("pair_style", "kspace_style")]
     # a kspace style is tuned anew for each box
     if not (replica.needs_stress and styles and "quorum" in styles[-1]):
@@ -298,6 +316,7 @@ def _check_stress(replica: Replica) -> str:
     replica.execute("thermo_style custom step pe c_quorum_probed")
 
     def evaluate(factor: float) -> tuple[float, float]:
+        """Scale the frame's lengths by `factor`; return its energy and 3PV, in eV per atom."""
         rows = frame.rows.copy()
         rows[:, X] *= factor
         replica.place(Configuration(rows, factor * frame.box), 0.0, forces=False)
@@ -311,7 +330,10 @@ def _check_stress(replica: Replica) -> str:
 
 
 def _describe_wrong_order(replica: Replica, elements: Sequence[str]) -> str:
-    """Return a sentence if the potential names the elements in another order, or else ""."""
+    """Return a message if the potential names the user's `elements` in another order, or "".
+
+    Nothing is checked unless LAMMPS has one type mass for each of the elements.
+    """
     if len(replica.read_masses_Da()) != len(elements):
         return ""
     names = atom_types.name_loaded_types(replica.pair_commands)[-len(elements) :]
@@ -319,7 +341,12 @@ def _describe_wrong_order(replica: Replica, elements: Sequence[str]) -> str:
 
 
 def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[str]) -> list[str]:
-    """Return a warning if the type names, or masses from a file, belong to other elements."""
+    """Return a list with a warning if the potential seems made for other elements, or else [].
+
+    The user's `elements`, one for each atom type, are compared with the type names in `commands`.
+    Without such names they are compared with the masses that the potential's files have set. Raises
+    `QuorumError` if types have each other's masses.
+    """
     masses_Da = replica.read_masses_Da()
     if len(masses_Da) != len(elements):
         return []
@@ -343,7 +370,12 @@ def _compare_elements(replica: Replica, commands: Commands, elements: Sequence[s
 
 
 def _measure_energies_eV(replica: Replica, parts: Sequence[Part]) -> Array:
-    """Return for each rattled frame the total energy, those of the parts, and a model's members."""
+    """Evaluate rattled copies of the replica's frame, and leave the last one loaded.
+
+    Returns:
+        Energies (N_RATTLES, 1 + P + K) of the whole box: the total, those of the P sub-styles
+        `parts` without their factors, and those of a model's K members.
+    """
     replica.add_part_computes(x.name for x in parts)
     replica.execute("thermo_style custom step pe")
     replica.sort_ids()
@@ -358,7 +390,10 @@ def _measure_energies_eV(replica: Replica, parts: Sequence[Part]) -> Array:
 
 
 def _measure_forces_eV_A(replica: Replica, parts: Sequence[Part]) -> list[Array]:
-    """Return the forces that vanish as each part is switched off, one after the other."""
+    """Return the forces (N, 3) that each of the hybrid sub-styles `parts` adds, with its factor.
+
+    They are measured by switching the sub-styles off one after the other, and these stay off.
+    """
     forces_eV_A = [_read_forces_eV_A(replica)]
     for part in parts:
         replica.execute(f"pair_modify pair {part.name} compute no")
@@ -368,6 +403,7 @@ def _measure_forces_eV_A(replica: Replica, parts: Sequence[Part]) -> list[Array]
 
 
 def _read_forces_eV_A(replica: Replica) -> Array:
+    """Return the forces (N, 3) of LAMMPS's last evaluation, in the order of atom IDs."""
     return replica.configuration().rows[:, F] * replica.units.energy_eV
 
 
@@ -387,7 +423,21 @@ def _find_committee(
     has_tail: bool,
     kept: Members | int | None,
 ) -> tuple[Members, str]:
-    """Return the members, and a warning of copies or of a lost committee."""
+    """Decide which sub-styles of hybrid/scaled, or which members of a model, form the committee.
+
+    Args:
+        terms: The scaled sub-styles, with their forces; empty if there are fewer than two.
+        energies_eV: The result of `_measure_energies_eV` for these terms.
+        forces_eV_A: Forces (N, 3) of the whole potential.
+        has_tail: The potential has a tail correction, so its sub-styles cannot be members.
+        kept: The members of a resumed run, which take precedence, or their number if it stored no
+            probe. It is None for a new run.
+
+    Returns:
+        The members, and a warning or "". The warning says that some members are copies, that the
+        terms form no committee, or that a resumed run keeps another number of members than was
+        found.
+    """
     of_model_eV = energies_eV[:, 1 + len(terms) :]
     n_of_model = of_model_eV.shape[1]
     groups = [] if has_tail else lammps_members.group_terms(terms, forces_eV_A)
@@ -421,11 +471,16 @@ def _find_committee(
 
 
 def _name_parts(groups: Groups) -> tuple[tuple[str, ...], ...]:
+    """Return the names of the sub-styles in each group, in the form of `Members.parts`."""
     return tuple(tuple(term.name for term in group) for group in groups)
 
 
 def _find_original_groups(groups: Groups, terms: list[Term], energies_eV: Array) -> list[int]:
-    """Return for each group the first one with the same forces and energies."""
+    """Return for each group the index of the first one with the same forces and energies.
+
+    A group that is no copy gets its own index. `energies_eV` is the result of
+    `_measure_energies_eV` for `terms`.
+    """
     of_part_eV = {x.name: energies_eV[:, k] for k, x in enumerate(terms, 1)}
     own_eV = np.transpose([np.sum([of_part_eV[x.name] for x in own], axis=0) for own in groups])
     by_forces = find_originals(lammps_members.sum_forces_eV_A(groups), _FORCE_ROUNDING)

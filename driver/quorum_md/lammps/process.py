@@ -41,6 +41,11 @@ class ServedRun:
     """A LAMMPS script that runs in a reusable server process, and is awaited like a process."""
 
     def __init__(self, folder: Path, script: Path, log: Path, output: Path) -> None:
+        """Start `script` in a server that works in `folder`, and return without waiting.
+
+        `log` becomes LAMMPS's log file. The file `output` is emptied, and receives what LAMMPS
+        prints.
+        """
         announce()
         with writing(output, CONTINUE):
             output.write_bytes(b"")
@@ -77,7 +82,10 @@ class ServedRun:
 
 
 def _server_for(wanted: dict[str, str]) -> ProcessGroup:
-    """Return an idle server with these environment variables, or start a new one."""
+    """Return an idle server whose environment variables equal `wanted`, or start a new one.
+
+    Idle servers that turn out to have ended, or to have another environment, are closed.
+    """
     with suppress(IndexError):
         while True:
             server, its_environment = _idle.pop()
@@ -89,6 +97,7 @@ def _server_for(wanted: dict[str, str]) -> ProcessGroup:
 
 
 def _close(server: ProcessGroup) -> None:
+    """End a server process, wait for it, and close its pipes."""
     server.end()
     for pipe in filter(None, (server.stdin, server.stdout)):
         pipe.close()
@@ -96,6 +105,7 @@ def _close(server: ProcessGroup) -> None:
 
 @atexit.register
 def _close_all() -> None:
+    """End all idle servers; this runs when Python exits."""
     while _idle:
         _close(_idle.pop()[0])
 
@@ -176,7 +186,10 @@ def watch(
 
 
 def steps_in(path: Path, row_steps: int = 10) -> int:
-    """Count the steps so far in an engine's output table, which has a row every `row_steps`."""
+    """Count the steps so far in the log at `path`, which has a row every `row_steps` steps.
+
+    The count is 0 if the file does not exist yet.
+    """
     text = path.read_bytes() if path.exists() else b""
     return row_steps * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
 
@@ -196,7 +209,7 @@ def is_from_outside(code: int, output: Path) -> bool:
 
 
 def first_error(path: Path) -> str:
-    """Return the first error message in an output file of LAMMPS or of `quorum`."""
+    """Return the first error in an output file of LAMMPS or `quorum`, or else "see FILE"."""
     lines = path.read_text(errors="replace").splitlines()
     errors = (line.removeprefix("error: ") for line in lines if re.match("ERROR|error: ", line))
     return next(errors, f"see {path.name}")

@@ -46,7 +46,7 @@ class Program:
 
     @property
     def source_advice(self) -> str:
-        """The end of an error message: how to get the exact headers."""
+        """The advice that ends an error message: how to give the exact headers with --source."""
         if not re.fullmatch(r"(Update \d+)?", self.update):
             return "give the source tree that it was built from, with --source DIR"
         tag = f"{self.date.replace(' ', '')}_{self.update.replace(' ', '').lower()}"
@@ -95,7 +95,10 @@ def ask(path: Path) -> Program:
 
 
 def mpi_headers(program: Program) -> Path:
-    """Find the folder of the mpi.h that matches a program: beside it, or through `mpicxx`."""
+    """Find the folder of the mpi.h that matches a program: beside it, or through `mpicxx`.
+
+    Raises `QuorumError` if no header is of the program's kind of MPI (Open MPI or MPICH).
+    """
     folders = [program.path.resolve().parents[1] / "include"]
     if wrapper := shutil.which("mpicxx"):
         shown = subprocess.run([wrapper, "-show"], capture_output=True, text=True).stdout
@@ -135,11 +138,15 @@ def own_headers(program: Program) -> Path | None:
 
 
 def _has_headers(folder: Path) -> bool:
+    """Return whether a folder has LAMMPS's headers lammps.h and pair.h."""
     return all((folder / name).is_file() for name in ("lammps.h", "pair.h"))
 
 
 def _release_of(headers: Path) -> str | None:
-    """Read the release from version.h; None for installed headers, which lack that file."""
+    """Read the LAMMPS release, such as "22 Jul 2025 Update 5", from version.h in `headers`.
+
+    Returns None if that file is missing, as it is among installed headers.
+    """
     if not (headers / "version.h").is_file():
         return None
     text = (headers / "version.h").read_text(errors="replace")

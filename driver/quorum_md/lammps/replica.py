@@ -79,7 +79,7 @@ _FACTOR = "quorum_factor"
 
 
 def _name_compute(part: str) -> str:
-    """Return the ID of the compute with the energy of a part of a hybrid style."""
+    """Return the ID of the `compute pair` with the energy of the hybrid sub-style named `part`."""
     return re.sub(r"\W", "_", f"quorum {part}")
 
 
@@ -123,10 +123,7 @@ class Replica:
     failed: bool = field(default=False, init=False)
 
     def begin(self, structure: str, restart: Path) -> None:
-        """Run the script that creates the structure, and save the result as a restart file.
-
-        Raises `QuorumError` if LAMMPS refuses the script, or states cannot exchange such a system.
-        """
+        """Run the script `structure`, write `restart` and close; errors as in `get` and `check`."""
         self.build_structure(structure, restart, str)
 
     def build_structure(self, structure: str, restart: Path, edit: Callable[[str], str]) -> None:
@@ -142,7 +139,7 @@ class Replica:
         self.close()
 
     def _run_script(self, name: str, edit: Callable[[str], str] = str) -> None:
-        """Run a script, which finds the files beside it."""
+        """Run the script file `name`, with paths to the files beside it; `edit` alters its text."""
         # only the first rank of LAMMPS reads a script, and it reports one that is missing
         is_there = self.comm.rank == 0 and Path(name).is_file()
         text = read_for_lammps(Path, name, self.label, edit=edit) if is_there else ""
@@ -174,7 +171,7 @@ class Replica:
             self._set(name, given[name])
 
     def _change_masses(self) -> None:
-        """Set `type_masses_Da`; each atom keeps its kinetic energy."""
+        """Give the types the masses `type_masses_Da`; each atom keeps its kinetic energy."""
         masses_Da = [*enumerate(self.type_masses_Da, 1)]
         new_mass = "+".join(f"(type=={k})*{mass!r}" for k, mass in masses_Da)
         for axis in "xyz":
@@ -224,7 +221,7 @@ class Replica:
         self.ids = np.sort(ids).astype(np.int64)
 
     def read_masses_Da(self) -> tuple[float, ...]:
-        """Return the masses of the atom types; none if the atoms have their own."""
+        """Return the mass of each atom type; the tuple is empty if each atom has its own mass."""
         if self.lmp.extract_setting("rmass_flag"):
             return ()
         return tuple(self.lmp.numpy.extract_atom("mass")[1:].tolist())
@@ -349,6 +346,7 @@ class Replica:
 
     @property
     def step(self) -> int:
+        """The number of LAMMPS's current time step."""
         return int(self.lmp.extract_global("ntimestep"))
 
     def box(self) -> Array:
@@ -358,7 +356,7 @@ class Replica:
 
     @property
     def lengths(self) -> Array:
-        """Edges of a box that is not tilted, in Å."""
+        """The edge lengths (3,) along x, y and z in Å, without any tilt: LAMMPS's lx, ly, lz."""
         box = self.box()
         return box[3:6] - box[:3]
 
@@ -412,7 +410,7 @@ class Replica:
         self._own_atoms = self.gather(self.local("type")), self.gather(self.local("q"))
 
     def _restore_charges(self, own_types: Array, own_e: Array) -> None:
-        """Give each atom the charge that it had in this state, or else that of its new type."""
+        """Restore the charges `own_e`; atoms no longer of `own_types` get their new type's."""
         of_type_e = np.zeros(int(self.lmp.extract_setting("ntypes")) + 1)
         of_type_e[own_types.astype(int)] = own_e
         places = np.searchsorted(self.ids, self.local("id").ravel())
@@ -432,6 +430,7 @@ class Replica:
         self._write_forces(drawn, 0.5 * (1.0 + math.sqrt(5.0)))
 
     def _set_box(self, box: Array) -> None:
+        """Set LAMMPS's box to `box` (9,), as in `Configuration`, without scaling the positions."""
         words = "x final {:.17g} {:.17g} y final {:.17g} {:.17g} z final {:.17g} {:.17g}"
         if self.lmp.extract_setting("triclinic"):
             words += " xy final {:.17g} xz final {:.17g} yz final {:.17g}"
@@ -513,7 +512,7 @@ class Replica:
         self.execute("echo log")  # the probe reads the echo there, whatever the arguments say
 
     def _load_plugin_again(self) -> None:
-        """LAMMPS of 2024 gives a plugin only to the first instance of a process."""
+        """Reload our plugin, as LAMMPS of 2024 gives it only to a process's first instance."""
         ours = [words for words in self.lmp.available_plugins("") if "quorum" in words[1]]
         if ours and (folder := usable_folder()):
             for style, name in ours:
@@ -521,7 +520,7 @@ class Replica:
             self.execute(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _provide_plugin(self, commands: str) -> None:
-        """Rebuild and load an outdated plugin before the first commands that need it."""
+        """Load the plugin, rebuilt if outdated, if `commands` need it and this is the only rank."""
         if not (is_only_rank() and names_plugin(commands)):
             return
         if not any("quorum" in name for _, name in self.lmp.available_plugins("")):
@@ -530,6 +529,7 @@ class Replica:
                 self.execute(f"plugin load {path_word(folder / PLUGIN)}")
 
     def _set(self, name: str, value: object) -> None:
+        """Define or replace the LAMMPS variable `name`, and remember it for `run_potential`."""
         self._set_later[name] = value
         if name in self.lmp.available_ids("variable"):
             self.execute(f"variable {name} delete")
@@ -562,7 +562,7 @@ class Replica:
             ) from error
 
     def check(self, script: str) -> None:
-        """Refuse an unsupported system, citing `script`; set `units` and `optional`."""
+        """Raise `QuorumError` about `script` for an unsupported system; set `units`, `optional`."""
         lmp = self.lmp
         units = lmp.extract_global("units")
         if units not in LAMMPS_UNITS:
@@ -631,11 +631,12 @@ class Replica:
             self.execute("pair_modify neigh/trim no")
 
     def _list_scaled_parts(self) -> list[Part]:
+        """Return the sub-styles of hybrid/scaled whose factor is not "1"; [] for other styles."""
         n_types = int(self.lmp.extract_setting("ntypes"))
         return [x for x in list_parts(self.pair_commands, n_types) if x.factor != "1"]
 
     def evaluate_factors(self) -> dict[Part, float]:
-        """Return the factors of hybrid/scaled that are known, and neither 0 nor 1."""
+        """Map sub-styles of hybrid/scaled to their factors, omitting 0, 1 and unknown ones."""
         factors = {x: self.evaluate_factor(x.factor) for x in self._list_scaled_parts()}
         return {part: x for part, x in factors.items() if math.isfinite(x) and x not in (0, 1)}
 

@@ -34,7 +34,10 @@ class Scorer:
             return load_shared(self.model, self.device)
 
     def __call__(self, replica: Replica) -> Array:
-        """Return the energies (K,) in eV of the current frame, on all ranks of the instance."""
+        """Return the members' energies (K,) in eV for the current frame of `replica`.
+
+        All its ranks must call this. All get the result, or a `QuorumError` if the model fails.
+        """
         frame = replica.configuration()
         x, y, z, xy, xz, yz = *replica.lengths, *frame.box[6:]
         answer: Array | str = ""

@@ -11,6 +11,11 @@ import sys
 
 
 def _serve() -> None:
+    """Run the LAMMPS script of each request on standard input, until that input closes.
+
+    Each finished script is answered with an empty line. If one fails, the error is appended to its
+    output file, and the process ends with code 1.
+    """
     from mpi4py import MPI  # noqa: F401 - before LAMMPS, which needs its library
 
     from lammps import lammps

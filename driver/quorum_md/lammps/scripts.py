@@ -92,7 +92,7 @@ def _read_with_paths(place: Place, name: str, where: str) -> str:
     """Read a script, and rewrite the names of files beside it as paths from the run folder.
 
     A file is sought first in the run folder, then beside the script, then among LAMMPS's
-    potentials.
+    potentials. The arguments are as in `read_script`.
     """
     text = read_text(place, name, where)
     commands = [words_of(command) for _, command in commands_of(text)]
@@ -150,18 +150,24 @@ def names_plugin(text: str, above: tuple[str, ...] = ()) -> bool:
 
 
 def describe_potential_files(place: Place, lines: Iterable[Line]) -> list[str]:
-    """Return a sentence that names the files of a pair style and their origin, if it has any."""
+    """Return `describe_files` for the files that the `pair_…` commands among `lines` name."""
     words = (x for line in lines if line.words[0].startswith("pair_") for x in words_of(line.text))
     return describe_files(place, (x for x in words if "." in x))
 
 
 def find_files(place: Place, words: Iterable[str]) -> dict[str, Path]:
-    """Return the path for each word that names a file of a potential."""
+    """Map each of the `words` that names an existing file to its path; omit the others.
+
+    A file is sought as in `find`, first by the whole word and then by its bare file name.
+    """
     return {x: path for x in words if (path := find(place, x) or find(place, Path(x).name))}
 
 
 def describe_files(place: Place, words: Iterable[str]) -> list[str]:
-    """Return a sentence on the origin of the files among some words, if there are any."""
+    """Return a list with one sentence that says from which files the potential is read.
+
+    `words` are arguments of LAMMPS commands. The list is empty if none of them names a file.
+    """
     names = [
         os.path.normpath(path) if place(word).exists() else f"{path} of LAMMPS"
         for word, path in find_files(place, words).items()
@@ -170,7 +176,7 @@ def describe_files(place: Place, words: Iterable[str]) -> list[str]:
 
 
 def substitute(text: str, values: Mapping[str, str]) -> str:
-    """Put the known values of variables into a text."""
+    """Replace `${name}`, `$x` and `v_name` in a text by their `values`; others stay as they are."""
     variable = r"\$\{(\w+)\}|\$(\w)|\bv_(\w+)"
     return re.sub(variable, lambda m: values.get(m[1] or m[2] or m[3], m[0]), text)
 
@@ -200,7 +206,7 @@ def is_early(words: Sequence[str]) -> bool:
 
 
 def list_early(lines: Sequence[Line]) -> list[str]:
-    """Return the commands that come before the box, with the variables that they may use."""
+    """Return the commands that must precede the box, after any variables that they may use."""
     users = (k for k, x in enumerate(lines) if is_early(x.words) and "$" in x.text)
     variables = [x.text for x in lines[: max(users, default=0)] if x.words[0] == "variable"]
     return [*variables, *(x.text for x in lines if is_early(x.words))]
@@ -240,7 +246,7 @@ def order_problem(line: Line, elements: Sequence[str]) -> str:
 
 
 def check_folder(file: InputFile[Any]) -> None:
-    """Raise `QuorumError` if LAMMPS cannot use the name of the output folder of a run.toml."""
+    """Raise `QuorumError` if LAMMPS cannot use the output folder's name in the run file `file`."""
     try:
         path_word(file.place(file.settings.output.folder), file.root)
     except QuorumError as error:
@@ -271,7 +277,11 @@ def find(place: Place, word: str) -> Path | None:
 
 
 def law_of(lines: Iterable[Line]) -> str:
-    """Join the commands that affect the dynamics, one per line, with single spaces."""
+    """Return the commands that affect the dynamics as one text, to compare or to hash.
+
+    It has one command per line, with single spaces. Commands of output and of performance
+    (`_REPORTS`) are left out.
+    """
     return "\n".join(single_spaced(line.text) for line in lines if line.words[0] not in _REPORTS)
 
 

@@ -108,6 +108,10 @@ class Watch:
         self.has_sliding_layers = False
 
     def _waves(self, scaled: Array, weights: Any = 1.0) -> Any:
+        """Return the complex amplitude of each monitored density wave, for these positions.
+
+        `weights` (N,) multiply the terms of the atoms; by default all atoms count alike.
+        """
         return amplitudes_of(self._numbers, scaled, weights)
 
     def of_bonds(self, scaled: Array, cell_A: Array) -> Change:
@@ -119,29 +123,38 @@ class Watch:
         return slice(None)
 
     def displacements(self, scaled: Array, cell_A: Array) -> Array:
-        """Return `find_steps(scaled)`, and set `has_strays` if an atom is far from its site."""
+        """Return the scaled displacements (N, 3) of the atoms from their sites, without drift.
+
+        This updates the drift as `find_steps` does. If an atom is farther from its site than
+        `STRAY` atomic spacings, it also sets `has_strays`, so that the run is not treated as a
+        crystal that only vibrates.
+        """
         steps = self.find_steps(scaled)
         farthest_A = np.linalg.norm(steps @ cell_A, axis=1).max()
         self.has_strays |= bool(farthest_A > STRAY * self.spacing_A(cell_A))
         return steps
 
     def find_steps(self, scaled: Array) -> Array:
-        """Track the common drift, and return the other scaled displacements (N, 3) from sites."""
+        """Return the scaled displacements (N, 3) of the atoms from their sites, without drift.
+
+        The drift of the whole crystal is accumulated from call to call, so frames must come in the
+        order of time.
+        """
         steps = scaled - self.sites - self._centre
         steps -= steps.round()
         self._centre = self._centre + steps.mean(axis=0)
         return np.asarray(steps - steps.mean(axis=0))
 
     def sort_atoms(self, frame: Frame) -> Any:
-        """Return the order in which the atoms of the next frame belong to their sites."""
+        """Return the index that sorts the atoms of a new frame onto their sites, by `order_of`."""
         return self.order_of(frame.scaled, frame.cell_A)
 
     def has_hopped(self, scaled: Array, cell_A: Array) -> bool:
-        """Return whether an atom of an atomic crystal is away from its mean site."""
+        """Return whether an atom has left its mean site; always False, unless overridden."""
         return False
 
     def has_slid(self, scaled: Array, cell_A: Array) -> bool:
-        """Return whether a whole layer of an atomic crystal is away from its place."""
+        """Return whether a whole layer of atoms has slid; always False, unless overridden."""
         return False
 
     def is_on_sites(self, scaled: Array, cell_A: Array) -> bool:
@@ -153,15 +166,18 @@ class Watch:
         return float(np.linalg.det(cell_A) / self._n_atoms) ** (1 / 3)
 
     def of_volume(self, cell_A: Array, is_settled: bool = True) -> Change:
-        """Check for boiling or collapse, by comparing the volume with the initial one.
+        """Return `BOILS` or `COLLAPSES` if the volume is far from the initial one, or else "".
 
-        A melt starts at low density, so it may shrink by any factor until it `is_settled`.
+        A melt starts at low density, so it may shrink by any factor while `is_settled` is False.
         """
         growth = float(np.linalg.det(cell_A) / self.volume_A3)
         return change_of_volume(max(growth, 1.0) if self.is_melt and not is_settled else growth)
 
     def of_drift(self, volumes_A3: Array) -> Change:
-        """Check the volumes (n_samples,) of one block for the growth of a bubble."""
+        """Return `BOILS` if the volume swells during one block, as a bubble grows, or else "".
+
+        It compares the means of the first and the last quarter of `volumes_A3` (n_samples,).
+        """
         first, *_, last = np.array_split(volumes_A3, 4)
         return BOILS if last.mean() > _SWELLING * first.mean() else ""
 
@@ -196,7 +212,11 @@ class Watch:
         return SHEARS if stretches[0] > _SHAPE * stretches[2] else ""
 
     def _order(self, scaled: Array, marks: Array) -> Array:
-        """Return S/N of one element for each wave, divided by the S of a random arrangement."""
+        """Return S/N of the composition for each wave, divided by the S of a random arrangement.
+
+        `marks` (N,) identify the atoms of one element, as in `of_frame`. A large value means that
+        this element orders or segregates with that wave vector.
+        """
         excess = np.nan_to_num(marks - np.nanmean(marks))
         return np.asarray(np.abs(self._waves(scaled, excess)) ** 2 / ((excess**2).mean() or 1.0))
 
@@ -208,7 +228,10 @@ class Watch:
         return float(self._n_atoms * self._order(self.sites, marks).max())
 
     def _has_sublattice(self, scaled: Array) -> bool:
-        """True if the atoms of one element have a Bragg peak, as in a superionic crystal."""
+        """Return whether one element of a melt has a Bragg peak, as in a superionic crystal.
+
+        Elements with few atoms are not tested, and the answer is False for a pure element.
+        """
         # longer waves show that elements gather
         numbers = self._numbers[
             np.linalg.norm(self._numbers, axis=1) > self._n_atoms ** (1 / 3) / 3
@@ -221,7 +244,11 @@ class Watch:
         )
 
     def of_mean_density(self) -> Change:
-        """Check the mean over all frames so far for chemical order and for new Bragg peaks."""
+        """Test the mean over all frames that `of_frame` has seen, for order and new Bragg peaks.
+
+        Returns `ORDERS` for chemical order, `GAINS_PEAKS` for a peak that the ideal crystal lacks,
+        and otherwise "".
+        """
         if self._n_atoms * self._sum_of_order.max() > ORDERED * self._n_looks > 0:
             return ORDERS
         amplitudes = np.abs(self._sum_of_waves[self._ideal < _ABSENT]) / max(self._n_looks, 1)
@@ -229,7 +256,11 @@ class Watch:
         return GAINS_PEAKS if has_new else ""
 
     def of_flow(self, travelled: Array, cell_A: Array) -> Change:
-        """Check that a melt diffuses, from its scaled displacements `travelled` (N, 3)."""
+        """Return `DOES_NOT_FLOW` if the atoms of a melt have hardly diffused, or else "".
+
+        `travelled` (N, 3) are their scaled displacements. Each element with enough atoms must also
+        diffuse by itself.
+        """
         parts = [travelled[own] for own in self._elements if own.sum() >= _ATOMS_FOR_FLOW]
         moved_A = min(rms_displacement(part @ cell_A) for part in (travelled, *parts))
         return DOES_NOT_FLOW if moved_A < _FLOW * self.spacing_A(cell_A) else ""
@@ -302,7 +333,14 @@ def change_in_trajectory(path: Path, start: Atoms, is_melt: bool, by_motion: boo
 
 
 def _measure_travel(scaled: Array, start: Atoms) -> Array:
-    """Return each atom's distance (N,) from the first to the last frame, in units of ρ^(−1/3)."""
+    """Return how far each atom (N,) has moved from the first to the last frame, in ρ^(−1/3).
+
+    Periodic jumps and the common drift are removed.
+
+    Args:
+        scaled: Fractional positions (n_frames, N, 3).
+        start: The initial box, whose cell converts them to lengths.
+    """
     steps = np.diff(scaled, axis=0)
     moved_A = (steps - np.rint(steps)).sum(axis=0) @ start.cell.array
     distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)

@@ -102,7 +102,10 @@ class Stretches:
         self.move_to(start)
 
     def save(self, restart: Path) -> None:
-        """Write a restart file, and `state` beside it. `resume` must follow."""
+        """Write a LAMMPS restart file, and `state` as JSON beside it.
+
+        Call `resume` before any further move.
+        """
         self.replica.save(restart)
         if self.replica.comm.rank == 0:
             write_json(restart.with_suffix(".json"), _FORMAT.stamped(asdict(self.state)))
@@ -117,7 +120,10 @@ class Stretches:
         self.move_to(self.replica.configuration())
 
     def move_to(self, configuration: Configuration) -> None:
-        """Take over a configuration, and evaluate it."""
+        """Load a configuration into LAMMPS as the current one, and update `energy_eV`.
+
+        Its optional properties of atoms, such as charges, are dropped.
+        """
         self.configuration = Configuration(configuration.rows[:, :MORE].copy(), configuration.box)
         self.replica.place(self.configuration, 0.0, forces=False)
         self.energy_eV = self.replica.energy_eV()
@@ -141,7 +147,11 @@ class Stretches:
                 moves[k](rng)
 
     def _limit_moves(self) -> list[int]:
-        """Limit the fixes to the chosen atoms, and return the sets in which these can swap."""
+        """Restrict the dynamics and the swaps to the atoms that were chosen for this stretch.
+
+        Returns the indices in `system.swaps` of the sets whose chosen atoms have at least two
+        types, as only these can swap.
+        """
         self._fill_group("moving", self._chosen)
         numbers = []
         for k, swaps in enumerate(self.system.swaps):
@@ -153,6 +163,7 @@ class Stretches:
         return numbers
 
     def _fill_group(self, name: str, is_member: Mask) -> None:
+        """Make the LAMMPS group `name` contain exactly the atoms of the mask `is_member` (N,)."""
         commands = ["empty", "clear"]
         if is_member.any():
             commands.append(f"id {' '.join(map(str, np.flatnonzero(is_member) + 1))}")
@@ -165,6 +176,7 @@ class Stretches:
             self.replica.execute(f"fix_modify swaps{k} T {factor * self.temperature_K!r}")
 
     def _create(self, potential: str, start: Configuration, n_types: int, seed: int) -> None:
+        """Open a new instance with the box, atoms, groups and moves; arguments as in `start`."""
         replica, box, n_atoms = self.replica, start.box, len(start.rows)
         replica.open()
         bounds = " ".join(map(repr, box[[0, 3, 1, 4, 2, 5]].tolist()))
@@ -184,11 +196,16 @@ class Stretches:
         self._add_moves(potential, seed)
 
     def _read(self, potential: str, restart: Path, seed: int) -> None:
+        """Open a new instance from a restart file, and add the potential and the moves."""
         self.replica.open()
         self.replica.execute(f"read_restart {path_word(restart)}")
         self._add_moves(potential, seed)
 
     def _add_moves(self, potential: str, seed: int) -> None:
+        """Load the potential, and define the fixes for dynamics, fixed coordinates and swaps.
+
+        `potential` is the text of its LAMMPS commands. The swap fix of set k gets `seed` + k.
+        """
         replica = self.replica
         commands = ["neighbor 1.0 bin", "neigh_modify every 1 delay 0", "fix steps moving nve"]
         for axis in np.flatnonzero(self.system.held.any(axis=0)):
@@ -208,6 +225,12 @@ class Stretches:
         replica.sort_ids()
 
     def _try_steps(self, rng: Generator) -> None:
+        """Make one move of hybrid Monte Carlo: `CYCLE_STEPS` MD steps from new velocities.
+
+        The move is accepted by the change of the total energy, and the time step is tuned if the
+        stretch adapts. If the steps blow up, a single rank reopens LAMMPS and rejects the move,
+        whereas several ranks raise `QuorumError`.
+        """
         replica = self.replica
         per_kinetic_eV = 0.5 * _MASS_DA * replica.lmp.extract_global("mvv2e")
         rows = self.configuration.rows
@@ -232,10 +255,19 @@ class Stretches:
             self.state.timestep_ps *= math.exp(_ADAPTATION * (chance - _MD_ACCEPTANCE))
 
     def _swap(self, number: int, _: Generator) -> None:
-        """Make the trials of a set of atoms, in a step in which no time passes."""
+        """Make the swap trials of the set `system.swaps[number]`, and keep the result.
+
+        They happen in one LAMMPS step of zero length. The fix has its own random numbers, so the
+        generator is not used.
+        """
         self.configuration, self.energy_eV = self._advance(_SWAP_STEP + number - 1, 1, 0.0)
 
     def _advance(self, first: int, n_steps: int, timestep_ps: float) -> tuple[Configuration, float]:
+        """Run `n_steps` from step number `first`; return the configuration and its energy in eV.
+
+        The step numbers select the move, as each swap fix acts only at a number of its own.
+        `configuration` and `energy_eV` of this object stay unchanged.
+        """
         replica = self.replica
         replica.execute(f"reset_timestep {first}")
         replica.execute(f"timestep {timestep_ps!r}")
@@ -243,7 +275,11 @@ class Stretches:
         return replica.configuration(), replica.energy_eV()
 
     def _try_cell(self, components: Sequence[str], rng: Generator) -> None:
-        """Try a step in the logarithm of some edges, or in a tilt, at fixed scaled positions."""
+        """Make one Metropolis trial of the cell, at fixed scaled positions.
+
+        `components` are the edges whose logarithms take the same random step, as ("x", "y"), or a
+        tilt, as ("xy",). The size of the step is tuned if the stretch adapts.
+        """
         name = " ".join(components)
         strain = self.state.strains[name] * rng.standard_normal()
         before_A = convert_box(self.configuration.box)
@@ -271,7 +307,13 @@ class Stretches:
     def _conclude(
         self, trial: Configuration, energy_eV: float, log_chance: float, rng: Generator
     ) -> float:
-        """Accept or undo the trial that LAMMPS has loaded; return the acceptance probability."""
+        """Accept or undo the trial that LAMMPS has loaded; return the acceptance probability.
+
+        Args:
+            trial, energy_eV: The trial and its potential energy, which become current if it is
+                accepted.
+            log_chance: Logarithm of the Metropolis ratio.
+        """
         chance = find_chance(log_chance)
         if rng.random() < chance:
             self.configuration, self.energy_eV = trial, energy_eV

@@ -167,6 +167,12 @@ class SwapMonteCarlo:
         self._learned = self._start_learning(learn) if learn else None
 
     def _start_learning(self, n_trials: int) -> LearnedSwaps:
+        """Return the sampler of learned swaps, which fits its surrogate in the first `n_trials`.
+
+        This also numbers the elements for it in `_kind_of`, with those that swap first. Raises
+        `QuorumError` if `n_trials` is no count, or if the chain has a bias, listed pairs or another
+        move than `CanonicalSwap`.
+        """
         if isinstance(n_trials, bool) or not isinstance(n_trials, int | np.integer) or n_trials < 0:
             raise QuorumError(f"learn: got {n_trials!r}; expected a number of trials, as 10000")
         if type(self.move) is not CanonicalSwap or self.move._given or self._bias:
@@ -240,6 +246,11 @@ class SwapMonteCarlo:
             self._learned.run(engine)
 
     def _evaluate_chain(self, sites: list[int], origins: list[int]) -> tuple[float, float]:
+        """Evaluate the proposal that each of `sites` gets the atom now at its entry of `origins`.
+
+        Returns the true energy difference in eV, and its cost by `count_work`. The proposal is
+        stored for `_conclude_chain`, and not yet applied.
+        """
         energies = self.energies
         arriving = zip(sites, energies.numbers[origins].tolist(), strict=True)
         self._proposed = tuple(sorted((i, z) for i, z in arriving if z != energies.numbers[i]))
@@ -249,6 +260,10 @@ class SwapMonteCarlo:
         return difference_eV, count_work(energies, self._proposed)
 
     def _conclude_chain(self, is_accepted: bool, swaps: list[list[int]]) -> None:
+        """Count the swaps of the last `_evaluate_chain`, and apply them if they were accepted.
+
+        `swaps` has a pair of indices into the species for each net swap of that proposal.
+        """
         assert self._species is not None
         for a, b in swaps:
             count = self._counts[self._species[a], self._species[b]]
@@ -260,6 +275,11 @@ class SwapMonteCarlo:
             self.move.start(Atoms(self.energies.numbers), self._eligible, self._species)
 
     def _apply(self, change: Change, n_moves: int = 1) -> None:
+        """Apply an accepted change to the elements and energies, and count it as `n_moves` moves.
+
+        After every `CHECK_EVERY` accepted moves, the running energies are compared with a full
+        evaluation.
+        """
         self.accepted += n_moves
         self.energies.apply(change)
         if self._cheap is not None:
@@ -268,7 +288,11 @@ class SwapMonteCarlo:
             self.energies.check()
 
     def _run_plain(self, n_trials: int) -> float:
-        """Make single trials, and return their work if the chain learns."""
+        """Make `n_trials` ordinary Metropolis trials, one move at a time.
+
+        Returns the cost of their evaluations by `count_work` if the chain was made with `learn`,
+        and otherwise 0.
+        """
         self._work = 0.0
         for start in range(0, n_trials, _TRIALS_PER_DRAW):
             n = min(_TRIALS_PER_DRAW, n_trials - start)
@@ -289,7 +313,11 @@ class SwapMonteCarlo:
         return self._work
 
     def _accepts(self, trial: Trial, drawn: Sequence[Sequence[float]], k: int) -> bool:
-        """Decide on a trial, whose random numbers are ``drawn[k]``."""
+        """Return whether a trial is accepted, by the rule of `log_largest`; it is not applied.
+
+        `drawn` has four uniform random numbers for each trial of a block, and `drawn[k]` are those
+        of this trial. The later rows serve to evaluate coming trials in the same batch.
+        """
         s = self._estimate(trial)
         if s is None:
             coming = (self.move.propose(u).change for u in drawn[k : k + 4 * self._ahead.size])
@@ -322,7 +350,11 @@ class SwapMonteCarlo:
         return (estimate_eV + work) / (BOLTZMANN_EV_K * self.temperature_K)
 
     def _look_ahead(self, coming: Sequence[Sequence[float]]) -> None:
-        """Evaluate the changes that the coming trials need, assuming that none is accepted."""
+        """Evaluate and cache in one batch the energies that the next trials will need.
+
+        `coming` has four uniform random numbers for each trial, beginning with the current one. The
+        trials are predicted on the assumption that none is accepted.
+        """
         needed: dict[Change, None] = {}
         for u in coming[: 4 * self._ahead.size]:
             trial = self.move.propose(u)
@@ -339,6 +371,10 @@ class SwapMonteCarlo:
         return self._with_numbers(self.energies.numbers)
 
     def _with_numbers(self, numbers: Integers) -> Atoms:
+        """Return a copy of the structure with these atomic numbers (N,) on its sites.
+
+        Custom masses move with the elements, and any momenta are adapted by `momenta_of_masses`.
+        """
         atoms = self._atoms.copy()
         old_masses = atoms.get_masses()
         if atoms.has("masses"):  # custom masses, such as of isotopes, move with the atoms

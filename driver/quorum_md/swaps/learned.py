@@ -49,6 +49,12 @@ class LearnedSwaps:
     """Chains of swaps on a surrogate that is fitted during the first `n_learning` trials."""
 
     def __init__(self, n_species: int, n_kinds: int, n_learning: float, seed: int) -> None:
+        """Create the sampler in the C++ library.
+
+        Args:
+            n_species: Number of elements that swap.
+            n_kinds: Number of all elements, including those that do not swap.
+        """
         self._library = library = open_order_library()
         library.quorum_learned_open.restype = c_void_p
         address = library.quorum_learned_open(n_species, n_kinds, c_double(n_learning))
@@ -66,22 +72,32 @@ class LearnedSwaps:
         return bool(self._library.quorum_learned_add_trials(self._handle, ctypes.c_int64(n_trials)))
 
     def run(self, engine: Engine) -> None:
-        """Make the rounds that are due; raises what the functions of the engine raise."""
+        """Make the rounds of trials that `add_trials` has made due, on the atoms of `engine`.
+
+        An exception in a function of the engine is raised again here. Raises `QuorumError` if the
+        library runs out of memory.
+        """
         atoms = engine.atoms
         failures: list[BaseException] = []
 
         def run_plain(n_trials: int, kinds: Any, work: Any) -> None:
+            """Make plain trials for C++; write the new `kinds` and the `work` to its pointers."""
             work[0] = engine.run_plain(n_trials)
             np.ctypeslib.as_array(kinds, (len(atoms),))[:] = engine.get_kinds()
 
         def evaluate(n: int, sites: Any, origins: Any, difference_eV: Any, work: Any) -> None:
+            """Write ΔU and its work to C++'s pointers, if `n` sites get the atoms of `origins`."""
             difference_eV[0], work[0] = engine.evaluate(sites[:n], origins[:n])
 
         def conclude(is_accepted: int, n: int, kinds: Any) -> None:
+            """Pass on whether C++ accepted; the `n` `kinds` are two for each net swap."""
             engine.conclude(bool(is_accepted), [sorted(kinds[k : k + 2]) for k in range(0, n, 2)])
 
         def guard(function: Callable[..., None], *types: Any) -> Any:
+            """Wrap a function as a C callback whose arguments have these ctypes `types`."""
+
             def call(*arguments: Any) -> int:
+                """Call the function, storing any exception; return whether none is stored."""
                 try:
                     function(*arguments)
                 except BaseException as failure:  # noqa: BLE001 - it cannot pass through C++
@@ -125,7 +141,10 @@ class LearnedSwaps:
         return base64.b64encode(zlib.compress(numbers.astype("<f8").tobytes(), 0)).decode()
 
     def restore(self, state: str) -> bool:
-        """Continue from a state; False if it is damaged, or belongs to other species."""
+        """Continue from the text that `state` gave, and return whether that succeeded.
+
+        It fails if the text is damaged, or belongs to other species.
+        """
         try:
             numbers = np.frombuffer(zlib.decompress(base64.b64decode(state)), "<f8").astype(float)
         except (TypeError, ValueError, zlib.error):

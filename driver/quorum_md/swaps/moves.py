@@ -56,6 +56,7 @@ class Move(ABC):
 
 
 def _check_species(numbers: Integers) -> None:
+    """Raise `QuorumError` if the eligible sites' atomic `numbers` have fewer than two elements."""
     present = np.unique(numbers)
     if len(present) < 2:
         names = ", ".join(chemical_symbols[z] for z in present) or "none"
