@@ -99,25 +99,37 @@ def load_runs(
 
 
 def _is_at(kelvin: float, wanted_K: float | None) -> bool:
+    """Return whether a temperature is within 0.1 % of `wanted_K`; None accepts any temperature."""
     return wanted_K is None or math.isclose(kelvin, wanted_K, rel_tol=1e-3)
 
 
 def _continues(stage: Stage, before: Stage) -> bool:
+    """Return whether `stage` directly follows the run `before`, with the same settings.
+
+    A `change_box` or `minimize` between the two makes it a new run.
+    """
     is_next = stage.number == before.number + 1 and not stage.starts_anew
     return is_next and stage.settings == before.settings
 
 
 def _count_observer_steps(stage: Stage) -> int:
+    """Return the steps between the rows that `dump_observer` writes in a stage; 0 without it."""
     words = stage.find("dump_observer") or ("0",)
     return int(words[1] if words[0] in ("observe", "average") else words[0])
 
 
 def _count_thermo_steps(stage: Stage) -> int:
+    """Return the steps between the rows that `dump_thermo` writes in a stage; 0 without it."""
     return int((stage.find("dump_thermo") or ("0",))[0])
 
 
 def _read_rows(path: Path, stages: Sequence[Stage]) -> dict[int, tuple[Integers, Array]]:
-    """Return the steps (n,) and the rows (n, K, m) of K potentials, by the stage's number."""
+    """Read the thermo rows of each stage from the files beside the run.in at `path`.
+
+    The files of observers, one for each potential, take precedence over thermo.out. The result maps
+    each stage's number to its steps, shape (n_rows,), and its rows, shape (n_rows, n_potentials,
+    n_columns). Both are empty for a stage without output.
+    """
     found = {x.number: (np.empty(0, np.int64), np.empty((0, 1, 18))) for x in stages}
     observers = [*takewhile(Path.is_file, (path.with_name(f"observer{k}.out") for k in count()))]
     for files, interval in (
@@ -140,7 +152,11 @@ def _make_run(
     rows: dict[int, tuple[Integers, Array]],
     stages: Sequence[Stage],
 ) -> Run:
-    """Join consecutive stages of one state, back to the last change in the shape of their rows."""
+    """Join the consecutive stages `group` of one state into a `Run`.
+
+    Stages before the last change in the number of potentials or columns are dropped. `path` is the
+    run.in, `rows` is the result of `_read_rows`, and `stages` has all its `run` commands.
+    """
     last = group[-1]
     shape = rows[last.number][1].shape[1:]
     group = [*takewhile(lambda x: rows[x.number][1].shape[1:] == shape, group[::-1])][::-1]
@@ -193,7 +209,10 @@ def _build_run(
 
 
 def _read_model(path: Path, stage: Stage) -> tuple[int | None, bool]:
-    """Return the number of atoms if model.xyz is there, and whether a boundary is open."""
+    """Read the number of atoms, and whether a boundary is open, from the model.xyz at `path`.
+
+    The number includes any `replicate` of the stage. An unreadable file gives (None, False).
+    """
     with suppress(QuorumError, ValueError, StopIteration):
         lines = tables.text_lines(path, "GPUMD")
         n_atoms = int(next(lines)) * math.prod(map(int, stage.find("replicate") or ()))
@@ -202,7 +221,7 @@ def _read_model(path: Path, stage: Stage) -> tuple[int | None, bool]:
 
 
 def _list_trajectories(path: Path, stage: Stage) -> tuple[str, ...]:
-    """Return the files of extended XYZ that a stage writes."""
+    """Return the paths of the extended XYZ files that a stage may write beside run.in, `path`."""
     names = ["dump.xyz"] if stage.find("dump_exyz") else []
     for keyword, *words in stage.commands:
         if keyword == "dump_xyz":  # its file is the first word that is no number
@@ -213,7 +232,11 @@ def _list_trajectories(path: Path, stage: Stage) -> tuple[str, ...]:
 
 
 def _add_swaps(run: Run, path: Path, group: Sequence[Stage], stages: Sequence[Stage]) -> Run:
-    """Return a run with its Monte Carlo, and with the accepted swaps if mcmd.out has them."""
+    """Add to a run what its `mc` command does, and the accepted swaps if mcmd.out has them.
+
+    Moves other than canonical swaps add their chemical potential as a bias instead of these counts.
+    `path` is the run.in, `group` has the stages joined in the run, and `stages` has all stages.
+    """
     style, n_steps, n_trials, *_ = group[-1].find("mc") or ()
     run = replace(run, traits=run.traits | {Trait.SWAPS}, swap_trials=int(n_trials) / int(n_steps))
     if run.energies_eV.shape[1] == 1:  # observers evaluate the atoms anew
@@ -222,6 +245,7 @@ def _add_swaps(run: Run, path: Path, group: Sequence[Stage], stages: Sequence[St
         return replace(run, biases=(_SEMI_GRAND,))
 
     def count_steps(stage: Stage) -> int:
+        """Return the steps between the Monte Carlo cycles of a stage; 0 without `mc`."""
         return int((stage.find("mc") or ("", "0"))[1])
 
     with suppress(QuorumError):  # the trajectory may show them
@@ -235,7 +259,11 @@ def _add_swaps(run: Run, path: Path, group: Sequence[Stage], stages: Sequence[St
 
 
 def _read_exchange(path: Path, stage: Stage) -> list[Run]:
-    """Return the states of `multi_replica remd`. Its table and its frames follow replicas."""
+    """Read a stage with `multi_replica remd` into one run for each thermodynamic state.
+
+    GPUMD's table and frames follow the replicas, so the rows are sorted by state here. `path` is
+    the run.in. Raise `QuorumError` for another mode, or for a table that lacks states.
+    """
     mode, *words = stage.find("multi_replica") or ()
     ensemble = stage.ensemble
     if mode != "remd" or ensemble.problem or "exchange" not in words[:-1]:

@@ -108,6 +108,7 @@ class Stage:
 
 
 def _is_harmless(keyword: str) -> bool:
+    """Return whether a keyword of run.in only measures, writes output or sets velocities."""
     is_known = keyword in _HARMLESS or keyword.startswith(_HARMLESS[-2:])
     return is_known and keyword not in _DRIVING
 
@@ -119,7 +120,11 @@ def _after(words: Sequence[str], keyword: str) -> Sequence[str]:
 
 
 def _read_rescaling(kelvin: float, numbers: Sequence[float]) -> Ensemble:
-    """Return the ensemble of npt_scr, from its pressures, its moduli and its time."""
+    """Return the ensemble of npt_scr at the temperature `kelvin`.
+
+    `numbers` has 1, 3 or 6 pressures in GPa, as many elastic moduli, and the coupling time; other
+    counts raise `ValueError`. A component with a modulus above 2000 GPa is fixed.
+    """
     n_given = len(numbers) // 2
     if n_given not in (1, 3, 6):
         raise ValueError(f"npt_scr has {len(numbers)} numbers for the pressure")
@@ -130,6 +135,10 @@ def _read_rescaling(kelvin: float, numbers: Sequence[float]) -> Ensemble:
 
 
 def _read_mttk(kelvin: float, words: Sequence[str]) -> Ensemble:
+    """Return the ensemble of npt_mttk at the temperature `kelvin`, from its arguments `words`.
+
+    If a pressure is ramped, the result has only a `problem` that says so.
+    """
     stresses_GPa = {}
     for place, word in enumerate(words):
         if word in ("iso", "aniso", "tri", *EDGES, *_SHEARS) and words[place - 1] != "couple":
@@ -143,6 +152,11 @@ def _read_mttk(kelvin: float, words: Sequence[str]) -> Ensemble:
 def _make_stressed_ensemble(
     kelvin: float, stresses_GPa: dict[str, float], is_isotropic: bool
 ) -> Ensemble:
+    """Build the ensemble of a barostat from the target stress of each free part of the cell.
+
+    The keys of `stresses_GPa` are edges ("x", or "xyz" for all) and shears ("xy"). The pressure is
+    None unless the stress is hydrostatic. `is_isotropic` says that all edges are scaled together.
+    """
     normal = {name: x for name, x in stresses_GPa.items() if name not in _SHEARS}
     is_hydrostatic = len({*normal.values()}) == 1 and not any(map(stresses_GPa.get, _SHEARS))
     pressure_GPa = next(iter(normal.values())) if is_hydrostatic else None

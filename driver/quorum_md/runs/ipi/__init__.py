@@ -188,7 +188,12 @@ def load_run(
 def _find_faults_of_plain_ipi(
     inputs: IpiInput, own: IpiSystem, folder: Path, has_own_exchanges: bool
 ) -> Iterator[Unsupported]:
-    """Find the moves that i-PI gets wrong by itself, and `quorum i-pi` gets right."""
+    """Yield a finding for each move that plain i-PI gets wrong and `quorum i-pi` gets right.
+
+    Each casts doubt on the averages. `own` is the system whose run is read. A table of swaps in
+    `folder` shows that `quorum i-pi` ran the swaps. `has_own_exchanges` says that i-PI itself
+    recorded replica exchanges.
+    """
     has_table = (folder / inputs.file(inputs.swaps, own).name).is_file()
     ignored = {
         "the springs of ring polymers": (own.n_beads or 1) > 1,
@@ -204,7 +209,11 @@ def _find_faults_of_plain_ipi(
 
 
 def _check_columns(table: Table, inputs: IpiInput, name: str) -> None:
-    """Raise `QuorumError` if the header, which i-PI writes once, is not that of the input."""
+    """Raise `QuorumError` if the header, which i-PI writes once, is not that of the input.
+
+    `name` is that of the properties file without its system's prefix. Only lists of equally many
+    columns are compared.
+    """
     listed = [re.split(r"[({]", word)[0].strip() for word in inputs.properties.get(name, ())]
     header = [column.name.split("(")[0] for column in table.columns]
     if len(listed) == len(header) and listed != header:
@@ -215,7 +224,12 @@ def _check_columns(table: Table, inputs: IpiInput, name: str) -> None:
 
 
 def _state(table: Table, own: IpiSystem, inputs: IpiInput, kelvin: float | None) -> IpiSystem:
-    """Choose the state to average over: that at `kelvin` if given, or else the file's own."""
+    """Return the settings of the state to average: that at `kelvin`, or with None the file's own.
+
+    `table` is the properties file and `own` the system that wrote it. If the input states no
+    temperature, the column ensemble_temperature gives it. Raise `QuorumError` if `kelvin`
+    contradicts the input, or if no single temperature is known.
+    """
     stated = table.column(_TEMPERATURE).values if table.has(_TEMPERATURE) else np.zeros(0)
     if kelvin is not None:
         target_K = positive_temperature(kelvin)
@@ -238,7 +252,7 @@ def _state(table: Table, own: IpiSystem, inputs: IpiInput, kelvin: float | None)
 
 
 def _varies(values: np.ndarray) -> bool:
-    """True if a set point changes by more than its printed digits explain."""
+    """Return whether set points, such as target temperatures, vary by more than rounding."""
     return bool(np.ptp(values) > _SAME_STATE * np.abs(values).max())
 
 
@@ -255,6 +269,8 @@ def _read(
     """Build a run from all rows of one properties file, in any state, and their member energies.
 
     `own` is the system that wrote the file, and `state` the state that will be averaged.
+    `committee` has a file of member energies for each bead, or is empty for a single potential.
+    `reference`, `committee_unit` and `ratio` are as in `load_run`.
     """
     assert state.temperature_K is not None
     paths = tuple(map(str, committee))
@@ -332,7 +348,7 @@ def _find_steps(table: Table, timestep_fs: float | None) -> Integers | None:
 
 
 def _place_of_step(table: Table) -> int | None:
-    """Number of words before the step in a row of a properties file; None if it has no step."""
+    """Return how many numbers precede the step in a row of a properties file; None without one."""
     names = [column.name for column in table.columns]
     if "step" not in names:
         return None
@@ -347,7 +363,12 @@ def _select_state_frames(
     record: Path | None,
     exchanges: tuple[list[str], Integers, Integers] | None,
 ) -> Run:
-    """Keep the frames that were sampled in `state`, and add a column `REPLICA` if it is known."""
+    """Keep the frames that were sampled in `state`, and add a column `REPLICA` if it is known.
+
+    `own` is the system that wrote the file. `record` is the path of i-PI's history of exchanges, or
+    None without replica exchange; `exchanges` is its content from `read_states`, or None. Raise
+    `QuorumError` if a ramp lacks its column, or if the weights of forces or biases change.
+    """
     table = run.table
     chosen = np.ones(len(run.steps), dtype=bool)
     replicas = None
@@ -393,7 +414,11 @@ def _select_state_frames(
 def _files(
     inputs: IpiInput, properties: PathLike | None, committee: list[PathLike]
 ) -> tuple[PathLike, list[PathLike]]:
-    """Return the properties and committee files: those given, or those that the input names."""
+    """Return the properties and committee files: those given, or those that the input names.
+
+    None for `properties`, or an empty `committee`, asks for the input's files; the latter stays
+    empty if the input writes no members. Raise `QuorumError` if a file is missing or ambiguous.
+    """
     if properties is not None and committee:
         return properties, committee
     if not inputs.path:
@@ -426,7 +451,13 @@ _LAST_DIGIT_EV = 1e-8 * HARTREE_EV  # last printed digit of the extras files
 
 
 def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force]) -> Run:
-    """Set the driving potential of a run, and compare it with the potential energy, if known."""
+    """Return the run with its driving potential set, and checked against the column potential.
+
+    `wanted` is "mean", a member's index or an energy column. With None it is the mean, or the
+    column potential if a member, a baseline or weighted forces drove the run. Raise `QuorumError`
+    if the mean or member differs from that column, or if other `forces` act and the column is
+    missing.
+    """
     table, paths = run.table, run.committee_paths
     reference = "mean" if wanted is None else wanted
     if paths and wanted is None and any(force.is_driven_by_member for force in forces):
@@ -463,13 +494,17 @@ def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force])
 
 
 def _has_baseline(model: Path, n_members: int) -> bool:
-    """True if the metadata of a model file state a weighted baseline and `n_members` members."""
+    """Return whether a model file's metadata state a weighted baseline and `n_members` members."""
     notes = notes_in(model)
     return "quorum:baseline_sigma_eV" in notes and notes.get("quorum:members") == str(n_members)
 
 
 def _without_members(run: Run) -> Run:
-    """Drop the members from a run, because each bead has given them a different weight."""
+    """Return the run with the potential energy in place of the members, and so no model error.
+
+    This is needed when each bead has weighted the members differently against a baseline. The run
+    gets a note that says so.
+    """
     note = (
         "there is no model error, as each bead weighs the baseline by itself; give the <force> of "
         "the committee nbeads='1'"

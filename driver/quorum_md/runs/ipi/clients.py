@@ -51,6 +51,10 @@ def read_notices(paths: Iterable[PathLike]) -> list[dict[str, str]]:
 
 
 def _read_file(path: PathLike) -> Iterator[dict[str, str]]:
+    """Yield the fields of each notice that `quorum i-pi` wrote in a properties file.
+
+    A notice that is not valid JSON, as when a killed run cut it short, is skipped.
+    """
     for _, text in text_blocks(path, "i-PI"):
         for line in text.split("\n") if _MARK in text else ():
             if line.startswith(_MARK):
@@ -164,7 +168,11 @@ def add_findings(
 def _find_shared_sockets(
     forces: Sequence[Force], systems: Sequence[IpiSystem]
 ) -> Iterator[Unsupported]:
-    """Find the sockets of several systems. Each system keeps its client, so no energy jumps."""
+    """Yield a finding for each <ffsocket> among `forces` that several of the `systems` use.
+
+    Their clients may have had different models. Each system keeps its client, so no jump in the
+    energy would show this.
+    """
     for force in (x for x in forces if x.has_clients):
         if sum(any(x.name == force.name for x in system.forces) for system in systems) > 1:
             yield Unsupported(
@@ -175,11 +183,15 @@ def _find_shared_sockets(
 
 
 def _keep_distinct(values: Sequence[str]) -> list[str]:
+    """Keep one of the texts from `name_model` for each distinct model, whatever its file name."""
     return [*{identify_model(x): x for x in values}.values()]
 
 
 def _list_noticed_models(notices: Sequence[Mapping[str, str]], first_step: int) -> list[list[str]]:
-    """Return the models that have served each force field with clients, from a step on."""
+    """Return, for each force field, the distinct models that clients served from `first_step` on.
+
+    `notices` are those of `quorum i-pi`. The model that was in use at that step is included.
+    """
     models: dict[str, list[str]] = {}
     for notice in (x for x in notices if x["subject"] == "client"):
         earlier = models.get(notice["field"], []) if int(notice["step"]) > first_step else []
@@ -188,7 +200,10 @@ def _list_noticed_models(notices: Sequence[Mapping[str, str]], first_step: int) 
 
 
 def _find_departures(written: Sequence[tuple[int, str]]) -> tuple[Departure, ...]:
-    """Return the stretches in which the value of `MODEL_KEY` of any bead has a finding."""
+    """Return the stretches of steps in which the model warned of extrapolation on any bead.
+
+    `written` has pairs of a step and the text of the extras `MODEL_KEY`, for all beads.
+    """
     findings: dict[int, str] = {}
     for step, value in sorted(written):
         findings[step] = findings.get(step) or value.partition(_OUTSIDE)[2]
@@ -196,7 +211,10 @@ def _find_departures(written: Sequence[tuple[int, str]]) -> tuple[Departure, ...
 
 
 def _read_written_models(run: Run) -> list[tuple[int, str]]:
-    """Return the steps and values of `MODEL_KEY` in the extras beside the properties files."""
+    """Return (step, text) for each entry of the extras `MODEL_KEY` at the steps of a run.
+
+    The extras files are sought beside the properties files. The list is empty if there are none.
+    """
     values: list[tuple[int, str]] = []
     steps = {*run.steps.tolist()}
     for properties in map(Path, run.table.files):
@@ -206,7 +224,7 @@ def _read_written_models(run: Run) -> list[tuple[int, str]]:
 
 
 def _read_models(path: Path) -> dict[int, str]:
-    """Return the model of each step in a file of these extras; nothing for any other file."""
+    """Map each step to its model's text in a `MODEL_KEY` extras file; {} for any other file."""
     if not path.is_file():
         return {}
     with open(path, "rb") as file:
@@ -223,7 +241,11 @@ def _read_models(path: Path) -> dict[int, str]:
 
 
 def _list_signs_of_several_models(run: Run, committee_unit: str) -> Iterator[str]:
-    """Yield the features of the energies that one model cannot cause."""
+    """Yield a phrase for each feature of the energies that suggests clients with different models.
+
+    These are beads whose energies differ systematically, energies in two distant groups, and a jump
+    in the conserved energy. `committee_unit` is the energy unit of the files of member energies.
+    """
     if len(run.steps) < _FEWEST_FRAMES:
         return
     least_eV = 1e-3 * run.kT_eV + _ROUNDING * float(np.abs(run.energies_eV).max())
@@ -253,7 +275,11 @@ def _list_signs_of_several_models(run: Run, committee_unit: str) -> Iterator[str
 
 
 def _read_bead(run: Run, path: str, unit: str) -> Array:
-    """Return (n, 1 + K) the mean energy of a bead, and the deviations of the members from it."""
+    """Read one bead's mean member energy and each member's deviation from it, in eV.
+
+    `path` is the bead's extras file, in the energy unit `unit`. Only steps of `run` are kept. The
+    result has the shape (n_frames, 1 + n_members), with the mean first.
+    """
     steps, energies_eV = read_committee(path, unit=unit)
     energies_eV = energies_eV[np.isin(steps, run.steps)]
     mean_eV = energies_eV.mean(axis=1, keepdims=True)
@@ -286,7 +312,11 @@ def are_unequal(differences_eV: Array, least_eV: float) -> bool:
 
 
 def _has_gap(values_eV: Array, least_eV: float) -> bool:
-    """Return whether values form two groups with a wide empty range between them."""
+    """Return whether values form two groups with a wide empty range between them.
+
+    Each group has at least five values. The range must exceed both `least_eV` and six standard
+    deviations of either group.
+    """
     ordered_eV = np.sort(values_eV)
     n_least = _FEWEST_FRAMES // 2
     gaps_eV = np.diff(ordered_eV)[n_least - 1 : 1 - n_least]

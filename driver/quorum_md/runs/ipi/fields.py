@@ -123,6 +123,11 @@ def find_unsupported(element: Element, skipped: tuple[str, ...] = ()) -> Iterato
 
 
 def _judge(key: str, name: str, subject: str) -> Iterator[Unsupported]:
+    """Yield a finding, which casts doubt on the averages, if a setting is unsupported or unknown.
+
+    `key` is its key in `FIELDS`, `name` is the word with which --harmless vouches for it, and
+    `subject` is how the message calls it.
+    """
     entry = FIELDS.get(key, UNKNOWN)
     if entry.support is Support.UNSUPPORTED:
         yield Unsupported(name, f"{subject} {entry.meaning}")

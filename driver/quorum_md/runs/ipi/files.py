@@ -140,6 +140,10 @@ def read_ipi_input(path: PathLike) -> IpiInput:
 
 
 def _read(path: str, content: str) -> IpiInput:
+    """Parse `content`, the XML text of the i-PI input or RESTART file at `path`.
+
+    Raise `ValueError` or `ElementTree.ParseError` if it is no valid input.
+    """
     root = ElementTree.fromstring(content)
     if root.tag != "simulation":
         raise ValueError(f"got <{root.tag}>, expected <simulation>, the input of i-PI")
@@ -191,7 +195,10 @@ def _read(path: str, content: str) -> IpiInput:
 
 
 def _file_of(task: str, content: str) -> str:
-    """The name of the output of an instruction <?quorum-TASK?>, without prefixes."""
+    """Return the `filename` of the instruction <?quorum-TASK …?> in the XML text `content`.
+
+    `task` is "remd" or "swaps", and is also the default name. The result has no output prefixes.
+    """
     named = re.search(rf"<\?quorum-{task}\b[^>]*\bfilename=[\"']([^\"']+)", content)
     return named[1] if named else task
 
@@ -205,7 +212,7 @@ def system_elements(root: Element) -> list[Element]:
 
 
 def _instances(template: Element) -> list[Element]:
-    """Systems of a <system_template>, one for each instance."""
+    """Expand a <system_template> into one <system> per <instance>; other elements give none."""
     pattern = template.find("template/system")
     if template.tag != "system_template" or pattern is None:
         return []
@@ -287,7 +294,11 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
 
 
 def _find_direct_forces(system: Element, force_fields: dict[str, Element]) -> list[Unsupported]:
-    """Find forces that are no gradient, unless the outer level of a time step takes them off."""
+    """Return a finding if a <system> uses forces that are not the gradient of the energy.
+
+    Such `non_conservative` forces are accepted if their weights sum to 0, as when the outer level
+    of a multiple time step subtracts them. The list is then empty, as it is without such forces.
+    """
     total = 0.0
     for force in system.findall("forces/force"):
         field = force_fields.get(force.get("forcefield", ""), Element(""))
@@ -349,7 +360,11 @@ def _count_fixed_degrees(motions: list[Element]) -> float:
 
 
 def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
-    """`damped` and `damping_time_fs` of `IpiSystem`, without the thermostat of a barostat."""
+    """Return whether a thermostat damps each atom, and the shortest damping time in fs.
+
+    The time is None without such a thermostat, or if one has no single known time, as with coloured
+    noise. `dynamics` are the <dynamics> elements; the thermostats of barostats are ignored.
+    """
     times_fs = [
         (_read_quantity(bath, "tau", "time") or 0.0) if bath.get("mode") in _WHITE_NOISE else 0.0
         for part in dynamics
@@ -361,7 +376,11 @@ def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
 
 
 def _traits_of(dynamics: Element, n_beads: int) -> Iterator[Trait]:
-    """The ways in which some dynamics do not keep all modes at the ensemble's temperature."""
+    """Yield a trait for each way in which <dynamics> keeps modes off the ensemble's temperature.
+
+    These are frozen centroids, ring-polymer modes without a thermostat, and modes with temperatures
+    of their own.
+    """
     if dynamics.get("mode") == "nvt-cc":
         yield Trait.FROZEN_CENTROIDS
     baths = [inner for outer in dynamics.findall("thermostat") for inner in _flattened(outer)]
@@ -382,6 +401,10 @@ def _spares_inner_modes(bath: Element) -> bool:
 
 
 def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Force]:
+    """Yield a description of each <force> of the <system> `element`, except those of weight 0.
+
+    `force_fields` has the <ff…> elements of the input by their names.
+    """
     for index, force in enumerate(element.findall("forces/force")):
         name = force.get("forcefield", "")
         field = force_fields.get(name, Element(""))
@@ -418,6 +441,10 @@ def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Forc
 
 
 def _bias(ensemble: Element) -> Iterator[str]:
+    """Yield the force field of each bias of an <ensemble>, as "plumed" or weighted "0.5 plumed".
+
+    Biases of weight 0 are left out.
+    """
     weights = read_numbers(last(ensemble, "bias_weights"))
     for k, force in enumerate(ensemble.findall("bias/force")):
         weight = weights[k] if k < len(weights) else 1.0
@@ -427,7 +454,11 @@ def _bias(ensemble: Element) -> Iterator[str]:
 
 
 def _pressure(ensemble: Element, by_stress: bool) -> float | None:
-    """Pressure in bar of an <ensemble>: its <pressure>, or its <stress> if that is isotropic."""
+    """Return the target pressure in bar of an <ensemble>; None if unset or not hydrostatic.
+
+    It is taken from <stress> if there is no <pressure>, or if `by_stress` says that the dynamics
+    are nst and there is a <stress>. Otherwise it is taken from <pressure>.
+    """
     if ensemble.find("stress") is None or (ensemble.find("pressure") is not None and not by_stress):
         return _read_quantity(ensemble, "pressure", "pressure")
     stress = last(ensemble, "stress")
@@ -443,7 +474,7 @@ def last(element: Element, path: str) -> Element:
 
 
 def _flattened(element: Element) -> list[Element]:
-    """A <motion>, <smotion> or <thermostat>, or those inside a ``multi``."""
+    """Return a <motion>, <smotion> or <thermostat> in a list, or its parts if its mode is multi."""
     return [inner for inner in element.iter(element.tag) if inner.get("mode") != "multi"]
 
 
@@ -473,7 +504,12 @@ def read_numbers(element: Element) -> list[float]:
 
 
 def _read_quantity(parent: Element, tag: str, kind: str) -> float | None:
-    """The number in a tag, in K, fs, eV or bar; None if it is missing, or i-PI's "unset"."""
+    """Read the number in the child `tag` of `parent`, converted to K, fs, eV or bar.
+
+    `kind` is "temperature", "time", "energy" or "pressure". The result is None if the child is
+    missing or has i-PI's value for "unset". An unknown unit or an impossible value raises
+    `ValueError`.
+    """
     if parent.find(tag) is None:
         return None
     element = last(parent, tag)
@@ -550,7 +586,10 @@ def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
 
 
 def _read_bare_number(element: Element) -> float:
-    """The number in an element without units, or the largest of several; 0 if there is none."""
+    """Return the number in an element that states no units; of several, the largest in size.
+
+    The result is 0 if the element is empty or states its units.
+    """
     if element.get("units", "").strip() not in ("", "automatic"):
         return 0.0
     text = read_own_text(element)
@@ -559,7 +598,10 @@ def _read_bare_number(element: Element) -> float:
 
 
 def _describe_missing_unit(kind: str, element: Element) -> str:
-    """Say what a number without units amounts to in K, GPa or fs, and which unit to write."""
+    """Say what a number without units amounts to in K, GPa or fs, and which unit to write.
+
+    `kind` is "temperature", "pressure" or "time". i-PI reads such a number in atomic units.
+    """
     unit, short = {
         "temperature": ("kelvin", "K"),
         "pressure": ("gigapascal", "GPa"),

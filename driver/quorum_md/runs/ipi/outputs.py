@@ -94,7 +94,11 @@ def read_properties(path: PathLike, may_be_plain: bool = False) -> Table:
 
 
 def _kept_unit(name: str, unit: str) -> tuple[str, float]:
-    """Unit of a column, and the factor that converts the numbers of the file to it."""
+    """Return the unit in which to keep the column `name`, and the factor that converts it to that.
+
+    `unit` is the one in the header, where "" means atomic units. Common units, and those of unknown
+    columns, are kept with the factor 1.
+    """
     for kind, (names, kept) in _KINDS.items():
         if name.split("(")[0] in names and (unit or ATOMIC_UNIT) not in kept:
             size, first = ipi_unit(kind, unit), ipi_unit(kind, kept[0])
@@ -162,6 +166,11 @@ def read_orientations(
 
 
 def _read_plain_members(path: PathLike, unit_eV: float) -> tuple[Integers | None, Array]:
+    """Read member energies from a plain table, whose numbers `unit_eV` converts to eV.
+
+    Return the steps, or None without a column step, and the energies, shape (n_frames, 1,
+    n_members). Raise `QuorumError` for fewer than two members, or for a properties file.
+    """
     comments, values = tables.read_rows(path, "i-PI")
     table = tables.name_columns(path, comments, values)
     members = [x.values for x in table.columns if x.name not in ("step", "time")]
@@ -176,9 +185,11 @@ def _read_plain_members(path: PathLike, unit_eV: float) -> tuple[Integers | None
 
 
 def _read_extras(path: PathLike) -> tuple[Integers, Array]:
-    """Steps and member energies (n, m, K) of one bead, in the unit of the file.
+    """Read the steps and member energies of one bead from its committee_pot extras file.
 
-    Each step has one row, or with <ffrotations> one for each of its m orientations.
+    The energies have the unit of the file and the shape (n_frames, n_orientations, n_members), with
+    one orientation unless <ffrotations> is used. An incomplete last step is dropped. Other extras,
+    or missing rows elsewhere, raise `QuorumError`.
     """
     steps, n_rows = array("q"), 0
     n_each = 1  # the first step sets it

@@ -65,7 +65,10 @@ def add_ipi_biases(run: Run, state: IpiSystem, input_path: str) -> Run:
     system = systems[0] if systems else Element("")
 
     def describe(name: str, parent: str) -> PlumedFacts:
-        """Describe a force field as the element `parent` of the system applies it."""
+        """Read the PLUMED input of the force field `name`, and note if it acts on each bead.
+
+        `parent` is the XML path at which the system lists it: "forces" or "ensemble/bias".
+        """
         facts = _read_force_field(root, name, folder, may_update=parent != "forces")
         own = (x for x in system.findall(f"{parent}/force") if _get(x, "forcefield") == name)
         force = next(own, Element(""))
@@ -90,12 +93,21 @@ def add_ipi_biases(run: Run, state: IpiSystem, input_path: str) -> Run:
 
 
 def _make_bias(name: str, column: str, in_energies: bool, inputs: list[PlumedFacts]) -> Bias:
+    """Build a `Bias` that is the weighted sum of the PLUMED `inputs`.
+
+    `name` is for messages, `column` has its energy, and `in_energies` says whether the energies of
+    the run include it.
+    """
     parts = [f"{facts.weight:g} × {facts.digest or facts.file}" for facts in inputs]
     return Bias(name, column, in_energies, " + ".join(parts), Source.IPI, tuple(inputs))
 
 
 def _read_force_field(root: Element, name: str, folder: Path, may_update: bool) -> PlumedFacts:
-    """Read the PLUMED input of a force field; without PLUMED, return facts marked as unread."""
+    """Read the PLUMED input of a force field; without PLUMED, return facts marked as unread.
+
+    `name` is that of a force field in the <simulation> `root`, whose files lie in `folder`.
+    `may_update` says that it is a bias, which a metad <smotion> can make grow with time.
+    """
     fields = (x for x in root if x.tag.startswith("ff") and _get(x, "name") == name)
     field = next(fields, Element(""))
     if field.tag == "ffplumed":
@@ -114,6 +126,7 @@ def _read_force_field(root: Element, name: str, folder: Path, may_update: bool) 
 
 
 def _get(element: Element, attribute: str) -> str:
+    """Return an attribute of an XML element without surrounding blanks; "" if it is missing."""
     return element.get(attribute, "").strip()
 
 
@@ -156,7 +169,11 @@ def find_owners(run: Run, forces: Sequence[Force]) -> list[Force]:
 
 
 def _check_weights(run: Run, forces: Sequence[Force]) -> None:
-    """Raise `QuorumError` if the raw energies of all forces do not add up to the potential."""
+    """Raise `QuorumError` if the forces' raw energies, weighted, do not sum to the potential.
+
+    Nothing is checked for a single force, for forces whose members i-PI sums, or if a column
+    pot_component_raw is missing.
+    """
     names = [_name_raw_column(force) for force in forces]
     if len(forces) < 2 or any(x.summed for x in forces) or not all(map(run.table.has, names)):
         return
@@ -170,6 +187,7 @@ def _check_weights(run: Run, forces: Sequence[Force]) -> None:
 
 
 def _name_raw_column(force: Force) -> str:
+    """Return the name of the column with a force's unweighted energy, "pot_component_raw(N)"."""
     return force.part.replace("(", "_raw(")
 
 
@@ -272,7 +290,10 @@ def has_fixed_shape(path: PathLike, prefix: str) -> bool:
 
 
 def _starts_in_cubes(system: Element, folder: Path) -> bool:
-    """Return whether the first cell of a system is made of cubes; its files are in a folder."""
+    """Return whether the initial cell of a <system> is a cube or an orthogonal block of cubes.
+
+    The cell is read from the input, or else from the start file that it names in `folder`.
+    """
     from ...structures.trajectory import Trajectory
 
     numbers = read_numbers(last(system, "cell")) or read_numbers(last(system, "initialize/cell"))
@@ -311,6 +332,10 @@ def find_writing_inputs(trajectory: PathLike) -> list[IpiInput]:
 
 
 def _read_if_it_writes(path: Path, name: str) -> Iterator[IpiInput]:
+    """Yield the i-PI input at `path` if it writes positions to a file called `name`.
+
+    Nothing is yielded for another input, or for a file that is no readable input.
+    """
     with suppress(QuorumError):  # another kind of file
         inputs = read_ipi_input(path)
         stems = [inputs.file(stem, inputs.system_of(name)).name for stem in inputs.positions]
@@ -319,18 +344,24 @@ def _read_if_it_writes(path: Path, name: str) -> Iterator[IpiInput]:
 
 
 def _read_masses_if_it_writes(path: Path, name: str) -> Iterator[Masses]:
+    """Yield the masses in the i-PI input at `path`, if it writes the trajectory called `name`."""
     with suppress(QuorumError):
         for inputs in _read_if_it_writes(path, name):
             yield masses_of_input(path, inputs.system_of(name).prefix)
 
 
 def _find_system(path: Path, prefix: str | None) -> Element:
+    """Return the <system> with this prefix in the input at `path`, or else its first system."""
     systems = system_elements(ElementTree.fromstring(read_text(path, "an input of i-PI")))
     return next((x for x in systems if x.get("prefix", "").strip() == prefix), systems[0])
 
 
 def _read_particles(path: Path, prefix: str | None = None) -> _Particles:
-    """The atoms of a system as i-PI initialises them; without `prefix` those of a checkpoint."""
+    """Return the names and masses in Da of the atoms of a system, as i-PI initialises them.
+
+    `path` is an input, and `prefix` chooses its <system>. With None, `path` is a checkpoint, and
+    only the <beads> of its first system are read.
+    """
     system = _find_system(path, prefix)
     names = read_words(last(system, "beads/names"))
     masses_Da = _read_masses_Da(last(system, "beads/m"))
@@ -354,12 +385,16 @@ def _read_particles(path: Path, prefix: str | None = None) -> _Particles:
 
 
 def _read_masses_Da(element: Element) -> list[float]:
+    """Return the masses of an XML array in Da; without units='dalton' it has atomic units."""
     is_dalton = element.get("units", "").strip().lower() == "dalton"
     return [mass / (1 if is_dalton else DALTON_ELECTRON_MASSES) for mass in read_numbers(element)]
 
 
 def _read_start_file(path: Path, mode: str) -> _Particles:
-    """The atoms of a start file. Only the modes "ase" and "chk" read masses."""
+    """Return the names and masses in Da of the atoms in a start file of i-PI's format `mode`.
+
+    Only the modes "ase" and "chk" read masses; "xyz" and "pdb" take i-PI's defaults.
+    """
     from ...structures.trajectory import Trajectory
 
     if mode == "chk":
@@ -379,7 +414,7 @@ def _read_start_file(path: Path, mode: str) -> _Particles:
 
 
 def _with_default_masses(names: list[str]) -> _Particles:
-    """Atoms with the masses that i-PI gives to their names."""
+    """Return the atom `names` together with the masses in Da that i-PI gives them by default."""
     return names, [OF_IPI_DA.get(name) or look_up_mass_Da(name) for name in names]
 
 
@@ -436,7 +471,11 @@ def count_all_atoms(inputs: IpiInput, system: IpiSystem) -> int | None:
 
 
 def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
-    """Atoms of each element that may swap. Without the start file they get equal shares."""
+    """Count the atoms of each element that may swap in a system, from its start file.
+
+    Without that file, the elements get equal shares of the atoms in the trajectory. The result is
+    empty if neither can be read.
+    """
     with suppress(QuorumError, ParseError, ValueError, LookupError):
         counts = Counter(_read_particles(Path(inputs.path), system.prefix)[0])
         names = [meant(name, set(counts)) or name for name in system.swapping]
@@ -448,7 +487,11 @@ def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
 
 @lru_cache(maxsize=128)  # each state of an exchange needs the tables of all
 def _read_table(path: Path, changed_ns: int) -> tuple[Integers, dict[str, Array]]:
-    """The steps of a table, and its columns of accepted swaps; `changed_ns` is for the cache."""
+    """Read the steps and the columns "A-B_accepted" from a table of swaps of `quorum i-pi`.
+
+    `changed_ns` is the file's time of modification, and only keeps the cache up to date. Raise
+    `QuorumError` if no rows fit the header.
+    """
     comments, rows = tables.read_rows(path, "`quorum i-pi`")
     names = next((x[1:] for x in map(str.split, comments) if x[1:2] == ["step"]), [])
     if not rows.size or len(names) != rows.shape[1]:

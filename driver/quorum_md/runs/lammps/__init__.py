@@ -125,6 +125,7 @@ class _Logs:
     """The tables of several logs, and notes from reading them."""
 
     def __init__(self, paths: Sequence[PathLike]) -> None:
+        """Read the logs at `paths`, and group those that belong to a job with `temper`."""
         self.paths, self.notes = paths, list[str]()
         self.logs = read_logs(paths, self.notes)
         self.ladders = Ladders(self.logs)
@@ -141,7 +142,12 @@ def _assemble_run(
     discard: str | float = "auto",
     named: bool = True,
 ) -> Run:
-    """Select and assemble one run; the arguments are those of `load_run` and `select`."""
+    """Build one `Run` from the logs in `contents`, with its members, biases and doubts.
+
+    The last thermo table is joined with the others that sample the same state. `named` says that
+    the user chose the `runs`, which are then joined unless their systems certainly differ. The
+    other arguments and the errors are those of `load_run`.
+    """
     if temperature_K is not None:
         temperature_K = positive_temperature(temperature_K)
     logs, notes, exchange = contents.ladders.gather(temperature_K)
@@ -252,6 +258,8 @@ def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[st
     """Return the mean square displacements that joining has dropped, if most rows have them.
 
     Their compute is usually defined after the equilibration, which is joined with the production.
+    `parts` are the thermo tables that were joined into `run`. The result maps column names to
+    values, and is empty if there is nothing to recover.
     """
     names = [name for name in run.roles.displacements if name in parts[-1].names]
     if not names or any(map(run.table.has, names)):
@@ -265,10 +273,11 @@ def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[st
 def _check_nph_barostat(
     tables: Sequence[ThermoTable], run: Run, script: Script
 ) -> tuple[Reason, ...]:
-    """Check the temperature of the barostat of `fix nph` against that of the run.
+    """Return a doubt if the barostat of `fix nph` is at another temperature than the run.
 
     The barostat keeps the temperature given by `ptemp`, or else the initial temperature. The first
-    frame after the fix shows the initial temperature, even if a later run is averaged.
+    frame after the fix shows the initial temperature, even if a later run is averaged. `tables` are
+    all thermo tables. The result is empty if the two agree or cannot be compared.
     """
     for fix in script.fixes.values():
         if fix.style != "nph" or not run.n_atoms:
@@ -289,7 +298,11 @@ def _check_nph_barostat(
 
 
 def _build_table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str]) -> Table:
-    """Build the `Table` of all columns except the members; add PotEng if it can be computed."""
+    """Build the `Table` of all columns except the members; add PotEng if it can be computed.
+
+    `files` are the logs that messages name. If the `notes` report columns that only some runs have,
+    the advice for a missing column mentions --runs.
+    """
     members = log.script.member_columns
     values = {name: log.column(name) for name in log.names if name not in members}
     potential = potential_energy(log)
@@ -305,7 +318,12 @@ def _build_table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str])
 
 
 def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> ThermoTable:
-    """Set the units, and convert energies per atom (`thermo_modify norm yes`) to totals."""
+    """Return the table with its unit style set, and with energies per atom converted to totals.
+
+    `units` is the style that the user gave, or None. Energies are per atom after `thermo_modify
+    norm yes`; their conversion appends a remark to `notes`. Raise `QuorumError` unless the style is
+    metal or real and agrees with the log, or if the conversion lacks the number of atoms.
+    """
     system = log.script.units or units
     if system not in LAMMPS_UNITS or units not in (None, system):
         stated = f"`units {log.script.units}`" if log.script.units else "no command `units`"
@@ -333,6 +351,9 @@ def _read_reruns(
     log: ThermoTable, committee: Sequence[PathLike], members: str | None, notes: list[str]
 ) -> tuple[ThermoTable, Array]:
     """Match the rows of a run with the member energies in logs of `rerun`.
+
+    `committee` has the paths of these logs. `members` names their member columns; with None they
+    are sought. A remark on how many steps match is appended to `notes`.
 
     Returns:
         The rows at the steps that all logs have, and their member energies in eV, shape (n_rows,

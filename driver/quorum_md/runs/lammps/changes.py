@@ -60,14 +60,22 @@ def change_between(
 
 
 def _lies_between(table: ThermoTable, earlier: ThermoTable, later: ThermoTable) -> bool:
-    """True if a table ran between two others. Another job did so only if it fills their gap."""
+    """Return whether the run of `table` took place between the runs `earlier` and `later`.
+
+    It did if it shares a LAMMPS process with either, or else if it has steps in the gap between
+    them.
+    """
     if table.script.process in (earlier.script.process, later.script.process):
         return True
     return bool(((earlier.steps[-1] < table.steps) & (table.steps <= later.steps[0])).any())
 
 
 def _find_changes_by_runs(between: Sequence[ThermoTable], later: ThermoTable) -> Iterator[Change]:
-    """Yield changes by minimisations or runs with other settings, such as a melt in between."""
+    """Yield the changes of state caused by the runs `between` an earlier run and `later`.
+
+    Examples are a minimisation, or a melt at other settings. A change is certain only if the box
+    was changed before a run at constant volume.
+    """
     for table in between:
         if table.command in ("run", "") and len(table.values) == 1:  # `run 0` moves no atom
             continue
@@ -88,7 +96,11 @@ def _find_changes_by_runs(between: Sequence[ThermoTable], later: ThermoTable) ->
 def _find_changes_by_commands(
     before: Sequence[ThermoTable], since: Sequence[ThermoTable]
 ) -> Iterator[Change]:
-    """Yield changes by commands of the tables `since` that affect atoms, box or force field."""
+    """Yield the changes of state by commands that affect atoms, box or force field.
+
+    `before` has all tables up to and including the earlier run. The commands that precede each of
+    the tables `since` are examined.
+    """
     earlier = before[-1].script
     acting = [fix for fix in earlier.fixes.values() if _acts(fix)]
     process = earlier.process
@@ -124,14 +136,21 @@ def _is_anchored(style: str) -> bool:
 
 
 def _repeats(words: Words, before: Sequence[ThermoTable]) -> bool:
-    """True if a command of `FORCE_FIELD` is the same as the last one that set this thing."""
+    """Return whether the command `words` only repeats the last one that set the same thing.
+
+    `words` is a command of `FORCE_FIELD`, such as `mass`. The tables `before` have the earlier
+    ones.
+    """
     subject = words[: FORCE_FIELD[words[0]]]
     commands = (command for table in reversed(before) for command in reversed(table.commands))
     return words == next((x for x in commands if x[: len(subject)] == subject), None)
 
 
 def _changes_temperature(words: Words, script: Script) -> bool:
-    """True if a command `velocity` sets velocities that are not those of the thermostat."""
+    """Return whether the `velocity` command `words` departs from the thermostat's temperature.
+
+    The styles set and ramp always do; create and scale do if they name another temperature.
+    """
     style, value = (*words[2:4], "", "")[:2]
     if style in ("create", "scale"):
         return number_of(value, {}) != script.ensemble.temperature_K
@@ -164,12 +183,15 @@ def _find_changes_by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
 
 
 def _acts(fix: Fix) -> bool:
-    """True if a fix moves atoms or applies forces."""
+    """Return whether a fix applies forces or moves atoms against each other."""
     return not fix.has_role(Role.IDLE)
 
 
 def _list_ensemble_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """Yield the effects of a fix on the ensemble, without temperature, seeds, rates or damping."""
+    """Yield the effects of a fix on the ensemble, without temperature, seeds, rates or damping.
+
+    Each is a tuple that serves only to compare two runs. Canonical swaps yield nothing.
+    """
     if is_canonical_swap(fix):
         return
     args = [_value(word, script) for word in fix.args]
@@ -187,19 +209,25 @@ def _list_ensemble_effects(fix: Fix, script: Script) -> Iterator[tuple[object, .
 
 
 def _list_swap_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """Yield the atoms that a fix exchanges, if it is a canonical swap."""
+    """Yield a tuple that tells what a canonical swap fix exchanges; nothing for other fixes.
+
+    It has the style, group and arguments without rate and seed, and serves to compare two runs.
+    """
     if is_canonical_swap(fix):
         yield fix.style, fix.group, *(_value(x, script) for x in fix.moved_atoms)
 
 
 def _list_friction_effects(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
-    """Yield the friction of a thermostat, which changes the motion but not the ensemble."""
+    """Yield (style, group, damping time) for a thermostat with friction; nothing for other fixes.
+
+    Friction changes the motion but not the ensemble.
+    """
     if damps(fix):
         yield fix.style, fix.group, damping_time(fix, script)
 
 
 def _value(word: str, script: Script) -> str:
-    """An argument in a form that can be compared: a variable by its value or formula."""
+    """Return the fix argument `word` as a text to compare, with a variable's value or formula."""
     value = number_of(word, script.variables)
     if value is None:
         return script.formulas.get(word) or str(script.variables.get(word, word))
@@ -237,13 +265,16 @@ def _find_changes_by_rows(earlier: ThermoTable, later: ThermoTable) -> Iterator[
 
 
 def _spread(values: Array) -> float:
-    """Standard deviation in the second half of a run."""
+    """Return the standard deviation of the second half of a column."""
     with np.errstate(invalid="ignore", over="ignore"):  # a run that broke down is refused later
         return float(values[len(values) // 2 :].std())
 
 
 def _shared_row(earlier: ThermoTable, later: ThermoTable) -> list[int]:
-    """The row of the earlier table at which the later one begins, as a list of one or none."""
+    """Return [index] of the row of `earlier` at whose step `later` begins, or [] without one.
+
+    Only the last row counts, unless `later` follows a `read_restart`.
+    """
     rows = np.flatnonzero(earlier.steps == later.steps[:1].sum()).tolist()
     is_restart = any(words[0] == "read_restart" for words in later.commands)
     # without a restart, an earlier step is the same number after `reset_timestep`

@@ -112,12 +112,15 @@ def inherit_roles(roles: ColumnRoles, script: Script) -> ColumnRoles:
 
 
 def _refers_to(word: str, names: tuple[str, ...]) -> bool:
-    """True if a word is one of some names, an element of one, or a vector that has one."""
+    """Return whether `word` is one of the `names`, an element of one, or a vector that has one."""
     return is_one_of(word, names) or any(name.startswith(f"{word}[") for name in names)
 
 
 def _find_sources(script: Script) -> dict[str, set[str]]:
-    """The columns, attributes and functions that each variable, compute and averaging fix uses."""
+    """Map each variable, compute and averaging fix to the names of the quantities that it uses.
+
+    These are columns, attributes of atoms and functions. The member energies are left out.
+    """
     texts = {name: text for name, text in definitions(script).items() if name.startswith("v_")}
     commands = {f"c_{name}": words for name, words in script.computes.items()}
     for name, fix in script.fixes.items():
@@ -173,7 +176,10 @@ def traits_of(script: Script) -> frozenset[Trait]:
 
 
 def _has_fixed_shape(script: Script) -> bool:
-    """Return whether a barostat ties all edges of a box that may be that of a non-cubic crystal."""
+    """Return whether a barostat scales all edges together although the box is not made of cubes.
+
+    Such a box may hold a non-cubic crystal, whose axial ratios then cannot relax.
+    """
     barostats = (fix for fix in script.fixes.values() if fix.has_role(Role.BAROSTAT))
     is_tied = any("iso" in x.args or ("couple", "xyz") in pairwise(x.args) for x in barostats)
     return is_tied and bool(script.cell_A) and not is_made_of_cubes(np.transpose(script.cell_A))

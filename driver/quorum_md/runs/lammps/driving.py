@@ -104,6 +104,11 @@ class _Energies:
     """The energies that a log has besides those of the members, and what the user stated."""
 
     def __init__(self, run: Run, stated: str | int | None, log: ThermoTable, rerun: bool) -> None:
+        """Collect the energies of `log` that are compared with the member energies of `run`.
+
+        `stated` is the driving potential that the user named: "mean", a member's index, a column,
+        or None. `rerun` says that the member energies are from other logs.
+        """
         self._run = run
         self.stated = stated
         self.log = log
@@ -119,16 +124,17 @@ class _Energies:
         self._digits_eV = sum(last_digit_eV(log, name) for name in printed)
 
     def _column_eV(self, name: str) -> Array | None:
+        """Return the energy column `name` in eV, shape (n_rows,), or None if the run lacks it."""
         return self._run.table.energy_eV(name) if self._run.table.has(name) else None
 
     @cached_property
     def weights(self) -> Array | None:
-        """(K,) weights of whole potentials in PotEng; None unless it is a mean of them."""
+        """The weights (n_members,) with which whole potentials average to PotEng, or else None."""
         return shares(self.log, self.log.script.member_columns) if self.whole else None
 
     @cached_property
     def own_eV(self) -> Array | None:
-        """(n,) energy of the members' styles alone; None if the log does not give it."""
+        """The energy of the members' pair styles alone in each row; None if the log lacks it."""
         if self.weights is not None:
             return self._run.energies_eV @ self.weights
         script = self.log.script
@@ -141,7 +147,7 @@ class _Energies:
 
     @property
     def total_eV(self) -> Array:
-        """(n,) PotEng, or else `own_eV`; raises `QuorumError` without both (case 6)."""
+        """PotEng in each row, or else `own_eV`; raises `QuorumError` if the log has neither."""
         total_eV = self.own_eV if self.potential_eV is None else self.potential_eV
         if total_eV is None:
             raise QuorumError(
@@ -152,7 +158,11 @@ class _Energies:
 
     @property
     def trusts_candidate(self) -> bool:
-        """True if the stated candidate is taken on trust, as other styles may explain any rest."""
+        """Whether the member or mean that the user named as driving is accepted unchecked.
+
+        It is, because other styles may explain any difference from PotEng, unless the members are
+        from a rerun or have known weights in PotEng.
+        """
         is_stated = self.stated is not None and self.column is None
         return is_stated and not self.rerun and self.weights is None
 
@@ -168,9 +178,12 @@ class _Energies:
 
 
 def _resolve_without_mean(run: Run, energies: _Energies) -> Run | None:
-    """Handle cases 2 and 3 of `with_driving_potential`; return None if neither fits.
+    """Set the driving potential if PotEng is not a mean of the members (table cases 2 and 3).
 
-    In both cases PotEng is not a mean of the members.
+    If the members are whole potentials, return the run with PotEng as its driving energy, provided
+    that the user stated PotEng, or stated nothing and the style is hybrid/scaled. Raise
+    `QuorumError` if nothing is stated under another style, or if hybrid/scaled multiplies PotEng
+    but not the members. Return None otherwise. The table is in `with_driving_potential`.
     """
     log, script, stated = energies.log, energies.log.script, energies.stated
     if energies.weights is not None:
@@ -194,9 +207,10 @@ def _resolve_without_mean(run: Run, energies: _Energies) -> Run | None:
 
 
 def _accept_stated(run: Run, energies: _Energies) -> Run | None:
-    """Handle cases 4 and 5 of `with_driving_potential`; return None if neither fits.
+    """Return the run with the driving potential that the user named, if it cannot be checked.
 
-    In both cases the stated potential cannot be compared with PotEng.
+    That holds for an energy column that is not compared with the members, and for a member or the
+    mean in a log without PotEng (cases 4 and 5 of `with_driving_potential`). Otherwise return None.
     """
     column, script = energies.column, energies.log.script
     has_members = bool(script.member_columns) or energies.rerun
@@ -208,7 +222,10 @@ def _accept_stated(run: Run, energies: _Energies) -> Run | None:
 
 
 def _with_other_energies(run: Run, energies: _Energies) -> Run:
-    """Add the energy of other styles and of fixes to every member."""
+    """Return the run with the energy of other styles and of fixes added to every member.
+
+    The run gets a note unless this energy is negligible.
+    """
     log, total_eV, own_eV = energies.log, energies.total_eV, energies.own_eV
     styles = log.script.others if energies.whole else log.script.other_styles()
     others = ", ".join([*styles, *(fix.name for fix in fixes_in_energy(log))])
@@ -228,9 +245,12 @@ def _with_other_energies(run: Run, energies: _Energies) -> Run:
 
 
 def _compared(run: Run, energies: _Energies) -> Run:
-    """Handle cases 7 to 11 of `with_driving_potential`, by comparing PotEng with the members.
+    """Return the run with its driving potential set, by comparing PotEng with the members.
 
-    The member energies must already include the energy of all other styles.
+    The member energies must already include the energy of all other styles. The mean, or the member
+    that the user named, drives if it equals PotEng; otherwise PotEng itself does. Raise
+    `QuorumError` if the user's choice differs from PotEng, or if a rerun is not correlated with it
+    (cases 7 to 11 of `with_driving_potential`).
     """
     log, total_eV, weights = energies.log, energies.total_eV, energies.weights
     if energies.column:
@@ -262,7 +282,11 @@ def _compared(run: Run, energies: _Energies) -> Run:
 
 
 def _check_rerun(log: ThermoTable, mean_eV: Array, potential_eV: Array) -> None:
-    """Raise `QuorumError` for a rerun of another run's frames, whose energies are uncorrelated."""
+    """Raise `QuorumError` for a rerun of another run's frames, whose energies are uncorrelated.
+
+    `mean_eV` is the mean of the rerun's members and `potential_eV` is the PotEng of the run, for
+    each frame. With more than ten frames, their correlation must reach 0.5.
+    """
     varies = np.ptp(mean_eV) > 0 and np.ptp(potential_eV) > 0
     correlation = float(np.corrcoef(mean_eV, potential_eV)[0, 1]) if varies else 0.0
     if len(mean_eV) > 10 and correlation < 0.5:
@@ -273,7 +297,10 @@ def _check_rerun(log: ThermoTable, mean_eV: Array, potential_eV: Array) -> None:
 
 
 def _driven_by_another(run: Run, potential_eV: Array, log: ThermoTable) -> Run:
-    """Take PotEng as the driving energy where it is not a mean of the members."""
+    """Return the run with PotEng as its driving energy, and a note that it is no member mean.
+
+    Raise `QuorumError` if other styles or fixes add to PotEng, as the members lack their energy.
+    """
     columns = ", ".join(log.script.member_columns)
     others = [*log.script.others, *(fix.name for fix in fixes_in_energy(log))]
     if others:
@@ -289,6 +316,7 @@ def _sum_fix_energies_eV(log: ThermoTable, rerun: bool) -> Array:
     """Sum the energies in eV of the fixes that are part of PotEng, shape (n_rows,).
 
     Raises `QuorumError` if other styles add to PotEng, or if the energy of a fix is not printed.
+    With `rerun`, the member energies are from other logs, and other styles are not checked.
     """
     fixes = fixes_in_energy(log)
     absent = [fix for fix in fixes if f"f_{fix.identity}" not in log.names]

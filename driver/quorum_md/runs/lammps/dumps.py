@@ -20,7 +20,7 @@ class _Schedule:
     writes_first: bool = False
 
     def modify(self, args: Sequence[str]) -> None:
-        """Take the arguments of a `dump_modify` into account."""
+        """Update the schedule from `args`, the words of a `dump_modify` after the dump's ID."""
         for keyword, value in pairwise(args):
             if keyword == "every":
                 self.interval = step_count(value) or 1
@@ -34,7 +34,7 @@ class _Schedule:
                 self.keeps_earlier |= value in ON
 
     def list_steps(self, first: int, last: int) -> list[range]:
-        """Return the steps that it writes in a run."""
+        """Return the ranges of steps at which the dump writes in a run from `first` to `last`."""
         start = max(first, self.delay)
         regular = range(start + -start % self.interval, last + 1, self.interval)
         return [range(first, first + 1), regular] if self.writes_first else [regular]
@@ -44,6 +44,7 @@ class _Dumps:
     """Follows the commands of a log that open, close and rename dump files."""
 
     def __init__(self) -> None:
+        """Start with no open dumps and no known files."""
         self.runs_in: dict[str, set[int]] = {}  # numbers of the runs in each file
         self.dumped: set[int] = set()  # numbers of the runs that wrote to any file
         self._files: dict[str, str] = {}  # by the ID of the dump
@@ -52,7 +53,10 @@ class _Dumps:
         self._folder = ""
 
     def follow(self, words: Words) -> None:
-        """Take one command into account."""
+        """Update the open dumps and the file names after the echoed command `words`.
+
+        The shell commands cd, mv and cp are followed too. Commands that affect no dump are ignored.
+        """
         match words:
             case ["LAMMPS"]:
                 self._files = {}
@@ -79,7 +83,11 @@ class _Dumps:
                     self.runs_in[self._path(file)] = {*runs}
 
     def add_run(self, number: int) -> None:
-        """Add a run to all open files."""
+        """Record that the run with this number, from 1, wrote frames to all open dump files.
+
+        A file that this run overwrites, or that stands for one file per step, loses its earlier
+        runs.
+        """
         for name, file in self._files.items():
             if name in self._replacing or "*" in file:
                 self.runs_in.pop(file, None)
@@ -92,6 +100,7 @@ class _Dumps:
         return [(file, self._schedules[name]) for name, file in self._files.items()]
 
     def _path(self, name: str) -> str:
+        """Return the path of `name` from the folder in which LAMMPS began, after any `shell cd`."""
         return os.path.normpath(os.path.join(self._folder, name))
 
 
@@ -120,6 +129,7 @@ def find_dump_steps(tables: Sequence[ThermoTable], averaged: ThermoTable) -> Dum
 
 
 def _follow_all(tables: Sequence[ThermoTable]) -> _Dumps:
+    """Replay the commands before all thermo tables, to learn which runs each dump file has."""
     dumps = _Dumps()
     for table in tables:
         for words in table.commands:

@@ -65,32 +65,54 @@ class FixStyle(NamedTuple):
 
 
 def _understood(meaning: str, roles: Role = Role.NONE, **places: int) -> FixStyle:
+    """Build the table row of a fix style whose effect the readers account for.
+
+    `meaning` completes a sentence about the fix, such as "is a thermostat". `places` gives the
+    index, from 0, of the `temperature`, `seed` or `damping` among the arguments of the fix.
+    """
     return FixStyle(Support.UNDERSTOOD, meaning, roles)._replace(**places)  # type: ignore[arg-type]
 
 
 def _harmless(meaning: str, roles: Role = Role.IDLE) -> FixStyle:
+    """Build the table row of a fix style that leaves the sampled distribution unchanged.
+
+    `meaning` completes a sentence about the fix. `Role.ISOLATED` is always added to the `roles`.
+    """
     return FixStyle(Support.HARMLESS, meaning, roles | Role.ISOLATED)
 
 
 def _unsupported(meaning: str, roles: Role = Role.NONE) -> FixStyle:
+    """Build the table row of a fix style that makes the averages of a run doubtful.
+
+    `meaning` says why, and completes a sentence about the fix, such as "drives a flow".
+    """
     return FixStyle(Support.UNSUPPORTED, meaning, roles)
 
 
 def _refused(roles: Role = Role.NONE) -> FixStyle:
+    """Build the table row of a fix style that is not canonical, so that its runs are refused."""
     return _understood("does not sample the canonical ensemble", roles | Role.NOT_CANONICAL)
 
 
 def _with_unsupported_keywords(style: FixStyle, **keywords: str) -> FixStyle:
-    """Return a style that is supported unless one of the `keywords` is used."""
+    """Return a copy of a table row in which each of the `keywords` makes the fix unsupported.
+
+    The value given for each keyword says why, for messages. A fix that sets the keyword to 0 or no
+    stays supported.
+    """
     return style._replace(unsupported_keywords=keywords)
 
 
 def _mark_unsupported(style: FixStyle, meaning: str) -> FixStyle:
-    """Return an unsupported style that is read like an understood one."""
+    """Return a copy of a table row, marked as unsupported for the reason `meaning`.
+
+    Its roles and argument positions are kept, so that its temperature, for example, is still read.
+    """
     return style._replace(support=Support.UNSUPPORTED, meaning=meaning, unsupported_keywords={})
 
 
 def _add_roles(style: FixStyle, roles: Role) -> FixStyle:
+    """Return a copy of a table row that has the `roles` in addition to its own."""
     return style._replace(roles=style.roles | roles)
 
 

@@ -66,7 +66,10 @@ def read_plumed_fixes(script: Script, log: str) -> Script:
 
 
 def find_changing_colvars(script: Script, folder: Path) -> Iterator[Unsupported]:
-    """Report each `fix colvars` whose input in `folder` is unreadable or is no static bias."""
+    """Report each `fix colvars` whose input in `folder` is unreadable or is no static bias.
+
+    Each finding makes all averages doubtful until the user vouches for it with --harmless.
+    """
     for fix in (x for x in script.fixes.values() if x.style == "colvars"):
         name = "".join(fix.args[:1])
         try:
@@ -118,7 +121,10 @@ def add_bias_units(run: Run, script: Script) -> Run:
 
 
 def _describe_hard_wall(fix: Fix, script: Script) -> Bias:
-    """Describe a hard wall as a bias. At rest its energy is 0, so the energies lack nothing."""
+    """Describe a hard wall as a bias. At rest its energy is 0, so the energies lack nothing.
+
+    A wall whose position is a variable that may change counts as a bias that the energies lack.
+    """
     formulas = {word: script.expand(word) for word in fix.args if word.startswith("v_")}
     is_at_rest = not any(map(_MAY_VARY.search, formulas.values()))
     name = fix.name if is_at_rest else f"{fix.name}, which may move,"
@@ -140,7 +146,10 @@ _FACE = re.compile(r"([xyz])(lo|hi)")
 def find_unsupported(
     script: Script, steps: Sequence[int] | Integers, columns: Sequence[str]
 ) -> tuple[Unsupported, ...]:
-    """Return the unsupported settings of a run, given its steps and the names of its columns."""
+    """Return the unsupported settings of a run, given its steps and the names of its columns.
+
+    Each makes all averages doubtful until the user vouches for it with --harmless.
+    """
     found = [*_check_pair_style(script), *_check_kspace(script)]
     for fix in script.fixes.values():
         found += [*_check_table(fix, script), *_check_release(fix, script)]
@@ -162,28 +171,42 @@ def find_unsupported(
 
 
 def _report(fix: Fix, predicate: str, remedy: str = "run without it") -> Unsupported:
+    """Build the finding that a fix is unsupported, which casts doubt on the averages of the run.
+
+    `predicate` completes a sentence that begins with the name of the fix, such as "sets forces
+    other than 0". `remedy` is the advice to the user.
+    """
     return Unsupported(fix.style, f"{fix.name} {predicate}", remedy)
 
 
 def _list_fixes(script: Script, roles: Role) -> list[Fix]:
+    """Return the active fixes that have any of the `roles`, which are combined with `|`."""
     return [fix for fix in script.fixes.values() if fix.has_role(roles)]
 
 
 def _is_later(fix: Fix, other: Fix, script: Script) -> bool:
-    """Return whether a fix acts after another one in each step."""
+    """Return whether `fix` was defined after `other`, and so acts after it in each step."""
     order = [*script.fixes]
     return order.index(fix.identity) > order.index(other.identity)
 
 
 def _check_pair_style(script: Script) -> Iterator[Unsupported]:
-    """Find direct forces of a model. They may be sound as one part of a hybrid style."""
+    """Yield a finding if pair_style metatomic uses forces that are not the energy's gradient.
+
+    Such direct (`non_conservative`) forces may be sound as one part of a hybrid style, so a hybrid
+    is not reported.
+    """
     style, *args = script.pair_style or ("",)
     if style.startswith("metatomic") and dict(pairwise(args)).get(DIRECT_FORCES.name) in ON:
         yield DIRECT_FORCES
 
 
 def _check_kspace(script: Script) -> Iterator[Unsupported]:
-    """Find the charges of a model whose long range has another factor than its short range."""
+    """Yield a finding if the short and long range of a model with charges are scaled differently.
+
+    The factor of quorum in pair_style hybrid/scaled is compared with the factor that `fix adapt`
+    gives to kspace, which is 1 without such a fix.
+    """
     has_kspace = any(style.startswith("kspace") for style in script.others)
     if not (script.has_charges and has_kspace and script.pair_style[:1] == ("hybrid/scaled",)):
         return
@@ -197,7 +220,10 @@ def _check_kspace(script: Script) -> Iterator[Unsupported]:
 
 
 def _check_release(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find a fault of the release of LAMMPS that affects a fix."""
+    """Yield a finding if the run's LAMMPS release has a known bug that affects this fix.
+
+    An unknown release counts as affected. Some bugs occur only on several ranks or with a keyword.
+    """
     fault = fix.row.fault
     if fault is None or not is_older(script.release, fault.first_good):
         return
@@ -209,7 +235,10 @@ def _check_release(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def _check_table(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find the style of a fix if it is unsupported, and its unsupported keywords."""
+    """Yield findings for the style and keywords of a fix that `FIX_STYLES` does not support.
+
+    If the table lists all known keywords of the style, the first unknown keyword is reported too.
+    """
     if fix.row.support is Support.UNSUPPORTED:
         yield _report(fix, fix.row.meaning)
     for keyword, value in pairwise(fix.args):
@@ -225,10 +254,16 @@ def _check_table(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def _varies_by_atom(word: str, script: Script) -> bool:
+    """Return whether the fix argument `word` is a per-atom variable that is not a plain number."""
     return word in script.atom_variables and number_of(word, script.variables) is None
 
 
 def _check_thermostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
+    """Yield a finding for each reason why a thermostat may miss the canonical ensemble.
+
+    The reasons are a temperature per atom, a flow kept up by compute temp/ramp, overheating because
+    a stopped rotation is counted, and `fix gle` together with constraints.
+    """
     if any(_varies_by_atom(word, script) for word in fix.args):
         yield _report(fix, "gives each atom a temperature of its own", "give it one temperature")
     if script.computes.get(script.thermometers.get(fix.identity, ""), ("",))[0] == "temp/ramp":
@@ -243,7 +278,10 @@ def _check_thermostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def _check_barostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find what makes the pressure of a barostat differ from the force on the cell."""
+    """Yield a finding for each way in which a barostat's pressure is not the force on the cell.
+
+    Examples are a barostat that scales only some atoms, and another fix that adds no virial.
+    """
     group = dict(pairwise(fix.args)).get("dilate", "all")
     if not _has_all_atoms(fix.group if group == "partial" else group, script):
         fact = f"`dilate` of {fix.name} scales some atoms, but takes the pressure of all"
@@ -271,13 +309,17 @@ def _check_barostat(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def _has_all_atoms(group: str, script: Script) -> bool:
-    """Return whether a group is known to have all atoms."""
+    """Return whether the LAMMPS group with this name is known to contain all atoms."""
     sets = script.groups.sets
     return group in sets and script.groups.bound([sets["all"] & ~sets[group]])[1] < 0.5
 
 
 def _check_potential(fix: Fix, script: Script, is_printed: bool) -> Iterator[Unsupported]:
-    """Find forces that are not the gradient of the energy of their fix, and moves that miss it."""
+    """Yield findings if a fix's forces do not match its energy, or if swaps ignore that energy.
+
+    `fix` applies a potential. `is_printed` says whether its energy is a column of the thermo
+    output.
+    """
     options = dict(pairwise(fix.args))
     intervals = fix.args[1:] if fix.style == "external" else (options.get("every", "1"),)
     if options.get("add") != "no" and {*intervals} - {"1"}:
@@ -305,7 +347,10 @@ def _check_potential(fix: Fix, script: Script, is_printed: bool) -> Iterator[Uns
 
 
 def _check_holding(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find reasons why the atoms whose force a fix removes do not stay at rest."""
+    """Yield a finding for each reason why atoms whose force `fix` removes do not stay at rest.
+
+    The reasons are a set force other than 0, a set velocity, and the noise of a thermostat.
+    """
     forces = [word for word in fix.args[:3] if word != "NULL"] if fix.style == "setforce" else []
     if any(number_of(word, script.variables) != 0 for word in forces):
         yield _report(fix, "sets forces other than 0")
@@ -323,7 +368,11 @@ def _check_holding(fix: Fix, script: Script) -> Iterator[Unsupported]:
 
 
 def _check_centring(fix: Fix, script: Script) -> Iterator[Unsupported]:
-    """Find a centre of mass that is stopped although forces act on it, which freezes its modes."""
+    """Yield findings if `fix momentum` or `fix recenter` freezes motion that should be thermal.
+
+    It does so if it stops only some atoms, or stops the centre of mass along an axis on which a
+    wall or a spring acts.
+    """
     if fix.style == "recenter":
         axes = {x for x, word in zip("xyz", fix.args, strict=False) if word != "NULL"}
     elif "angular" in fix.args or "linear" not in fix.args:
@@ -351,6 +400,11 @@ def _find_tied_axes(fix: Fix) -> set[str]:
 
 
 def _check_hmc(fix: Fix, script: Script, steps: Sequence[int] | Integers) -> Iterator[Unsupported]:
+    """Yield a finding for each reason why the rows of a run with `fix hmc` are not canonical.
+
+    The reasons are a missing `resample yes`, rows printed within a trial, and a bias whose energy
+    is not restored after a rejection. `steps` has the step of each thermo row.
+    """
     if dict(pairwise(fix.args)).get("resample") not in ON:
         yield _report(fix, "draws new velocities only after a rejection", "add `resample yes`")
     every = number_of("".join(fix.args[:1]), {})
@@ -363,6 +417,10 @@ def _check_hmc(fix: Fix, script: Script, steps: Sequence[int] | Integers) -> Ite
 
 
 def _check_charges(fix: Fix, script: Script) -> Iterator[Unsupported]:
+    """Yield findings if a charge equilibration fix skips steps, or its self-energy is missing.
+
+    The pair style must supply that self-energy, as ReaxFF does.
+    """
     if fix.args[:1] != ("1",):
         yield _report(fix, "lets the charges lag behind the atoms", "give it an interval of 1")
     is_named = {"reaxff", "reax/c", "coul/streitz", "coul/ctip"} & {*fix.args}
@@ -440,13 +498,17 @@ def describe_sampling(
 
 
 def _count_learning_steps(fix: Fix) -> int:
-    """Return the steps in which a fix learns chains of swaps."""
+    """Return the steps for which `fix quorum/swap … learn N` learns chains of swaps, or else 0."""
     word = dict(pairwise(fix.args)).get("learn", "") if fix.style == "quorum/swap" else ""
     return int(word) if word.isdecimal() else 0
 
 
 def _name_late_moves(script: Script) -> str:
-    """Return the name of a fix sgcmc that computes no energy of the whole system; else ""."""
+    """Return the name of a `fix sgcmc` with `atomic/energy yes`, or "" if there is none.
+
+    Such a fix moves atoms without computing the energy of the whole system again, so the energies
+    of a row may date from before its moves.
+    """
     for fix in script.fixes.values():
         if fix.style == "sgcmc" and dict(pairwise(fix.args)).get("atomic/energy") in ON:
             return fix.name

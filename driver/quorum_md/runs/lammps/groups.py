@@ -54,7 +54,12 @@ class Groups:
         return self
 
     def _extend(self, name: str, style: str, sources: Sequence[str]) -> Groups:
-        """Add atoms to a group; the source "" is a new selection."""
+        """Return the groups after the command `group name style …` has added atoms to `name`.
+
+        `sources` names the groups that union, intersect or subtract combines. For any other style
+        it is [""], a new selection of unknown size. If there are too many selections to follow, the
+        group becomes unknown.
+        """
         groups = self.add_unknown(sources)
         sets = {**groups.sets}
         if {*sources} <= sets.keys():
@@ -86,6 +91,7 @@ class Groups:
         return replace(self, sizes=(*(dict(self.sizes) | {self.sets[name]: n_atoms}).items(),))
 
     def _find_named_sizes(self) -> dict[str, int]:
+        """Return the number of atoms in each group of known size, by its name, except "all"."""
         sizes = dict(self.sizes)
         return {name: sizes[x] for name, x in self.sets.items() if x in sizes and name != "all"}
 
@@ -102,9 +108,16 @@ class Groups:
 def _bound(
     n_parts: int, sizes: tuple[tuple[int, int], ...], sets: tuple[int, ...]
 ) -> tuple[float, float]:
+    """Return the least and greatest summed number of atoms in `sets`, by linear programming.
+
+    The atoms are divided into `n_parts` disjoint parts, and a set is a bit mask of these parts.
+    `sizes` pairs masks with their known numbers of atoms. A bound that is not found is 0 or
+    infinity.
+    """
     from scipy.optimize import linprog
 
     def list_parts(bits: int) -> list[int]:
+        """Expand a bit mask into a list with 1 for each part that it contains, and else 0."""
         return [bits >> k & 1 for k in range(n_parts)]
 
     weights = np.sum([*map(list_parts, sets)], axis=0)

@@ -83,6 +83,11 @@ class Headings:
 
 @lru_cache(maxsize=16)  # `line multi` has a header in every row
 def _names_of(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) -> Words:
+    """Translate the printed column names `shown` into the standard ones, such as "PotEng".
+
+    `style` has the arguments of thermo_style. `renamed` pairs the number or keyword of a column
+    with its new name from `thermo_modify colname`. A name that cannot be traced is kept.
+    """
     if keywords := _keywords(shown, style, renamed):
         return (*(ALIASES.get(word, word) for word in keywords), *shown[len(keywords) :])
     by_keyword = [(name, word) for word, name in renamed if not word.lstrip("-").isdecimal()]
@@ -91,10 +96,11 @@ def _names_of(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
 
 
 def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) -> list[str]:
-    """The thermo_style keyword of every column; empty if the style does not fit the header.
+    """Return the thermo_style keyword of each column; none if the style does not fit the header.
 
     A vector [*] may have any length. The length is chosen that fits the unchanged names and agrees
-    best with the changed ones.
+    best with the changed ones. `shown` has the printed names, `style` the arguments of
+    thermo_style, and `renamed` the pairs of column and new name from `thermo_modify colname`.
     """
     own = {name for _, name in renamed}
     parts: list[list[list[str]]] = []  # for each word of the style, its possible expansions
@@ -121,7 +127,7 @@ def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
 
 
 def _is_heading(name: str, keyword: str) -> bool:
-    """Return whether LAMMPS may give a name to the column of a keyword by itself.
+    """Return whether `name` is a heading that LAMMPS itself prints for a thermo `keyword`.
 
     Old versions call c_2[8] by its ID alone, 2[8].
     """

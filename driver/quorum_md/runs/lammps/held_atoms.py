@@ -136,7 +136,12 @@ def find_held_axes(fix: Fix) -> list[int]:
 
 
 def _count(script: Script, compute: str, default_group: str) -> _DegreesOfFreedom | None:
-    """Count the degrees of freedom of a compute; None if the commands do not tell them."""
+    """Count the degrees of freedom that a temperature compute covers, and how many are fixed.
+
+    `compute` is its ID, or "" for a plain temperature. `default_group` is its group if the log does
+    not define it. The result is None if the group all is integrated and no fix holds atoms, or if
+    the commands do not tell, as in two dimensions or for an unusual style of compute.
+    """
     fixes = script.fixes.values()
     moved = [x.group for x in fixes if x.has_role(Role.INTEGRATOR)] or ["all"]
     holding = [x for x in fixes if find_held_axes(x)]
@@ -184,6 +189,11 @@ def add_momenta(run: Run, script: Script) -> Run:
 
 
 def _count_momenta(run: Run, script: Script) -> Momenta:
+    """Return the heat capacity of the momenta per atom, allowing for fixed atoms and constraints.
+
+    It is counted from the degrees of freedom where possible, and otherwise estimated from the
+    kinetic energy. The result is `UNKNOWN` if neither works, or if the particles can rotate.
+    """
     styles = [fix.style for fix in script.fixes.values()]
     if any(fix.has_role(Role.SHAPED) for fix in script.fixes.values()):
         return UNKNOWN
@@ -219,7 +229,7 @@ def _count_momenta(run: Run, script: Script) -> Momenta:
 
 
 def _has_all_moving(script: Script, compute: str) -> bool:
-    """Return whether a compute has the kinetic energy of all atoms that move."""
+    """Return whether the temperature compute with the ID `compute` covers all atoms that move."""
     if script.computes.get(compute, ("temp",))[0] not in ("temp", "temp/com"):
         return False
     if script.compute_groups.get(compute, "all") == "all":
@@ -229,7 +239,7 @@ def _has_all_moving(script: Script, compute: str) -> bool:
 
 
 def _find_kinetic_eV(run: Run, script: Script) -> Array | None:
-    """Return the kinetic energies (n,); None if the columns do not give them."""
+    """Return the kinetic energy of each frame, from KinEng or TotEng minus PotEng, or else None."""
     table = run.table
     if (column := table.get("ke")) and script.units in LAMMPS_UNITS:
         return script.factors.energy_eV * column.values  # `quorum remd` records it without a unit

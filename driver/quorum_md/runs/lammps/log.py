@@ -222,7 +222,7 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
 
 
 def _count_starts(path: PathLike) -> int:
-    """Count how often a state of `quorum remd` was begun; older logs keep the failed starts."""
+    """Count the starts from checkpoint 0 in a `quorum remd` state's log, failed ones included."""
     restarts = (x for x in text_lines(path, "LAMMPS") if x.startswith('read_restart "'))
     return sum(1 for _ in takewhile(_FIRST_CHECKPOINT.search, restarts))
 
@@ -267,7 +267,7 @@ def _require_tables(reader: _Reader) -> list[ThermoTable]:
 
 
 def _is_start(path: PathLike) -> bool:
-    """True if a log begins with the start of LAMMPS."""
+    """Return whether a log begins with the banner "LAMMPS (…)", and so continues no other file."""
     return next(text_lines(path, "LAMMPS"), "").startswith("LAMMPS (")
 
 
@@ -311,6 +311,7 @@ class _Reader:
     """
 
     def __init__(self) -> None:
+        """Start with no tables, no commands and no knowledge of the current step."""
         self.path = ""
         self.tables: list[ThermoTable] = []
         self.commands: list[Words] = []  # commands since the last row
@@ -336,7 +337,7 @@ class _Reader:
         self.is_integrated_twice = False  # LAMMPS has warned of this in its last set-up
 
     def read(self, path: PathLike) -> None:
-        """Read a file, which may continue the script of the previous file."""
+        """Add the tables of a log file to `tables`; it may continue the previous file's script."""
         self.path, self.next_file = str(path), ""
         for first, text in text_blocks(path, "LAMMPS"):
             if self.table is not None and self.rows.add_lines(text):
@@ -350,13 +351,13 @@ class _Reader:
         self.tables[n_ended:] = [replace(x, is_cut_off=True) for x in self.tables[n_ended:]]
 
     def forget_rows(self) -> bool:
-        """Drop the tables and keep their commands; returns True if these set up a system."""
+        """Drop the tables but keep their commands; return whether `units` is among these."""
         self.commands = [words for table in self.tables for words in table.commands] + self.commands
         self.tables = []
         return any(words[0] == "units" for words in self.commands)
 
     def _take(self, place: int, line: str, words: list[str]) -> None:
-        """Read one line, given with its line number and its words."""
+        """Record line number `place`, split into `words`, as a row, header, command or message."""
         if words[0] in ("ERROR:", "ERROR"):
             self.error = line.strip()
         if "LAMMPS (" in line and _START.match(line):
@@ -417,7 +418,7 @@ class _Reader:
             self.has_numbers = True
 
     def _clear(self) -> None:
-        """Return to the settings with which LAMMPS starts."""
+        """Reset the atom count, step and thermo settings to those with which LAMMPS starts."""
         self.n_atoms = None
         self.interval = None
         self.step = 0
@@ -425,7 +426,7 @@ class _Reader:
         self.is_learning = False
 
     def _set_output(self, command: Words, line: str) -> None:
-        """Follow the commands that say where, when and under which names rows are printed."""
+        """Update the log file, step, thermo interval or headings after the `command` in `line`."""
         match command:
             case ["thermo", interval, *_]:
                 self.interval = step_count(interval)
@@ -441,7 +442,7 @@ class _Reader:
                 self.headings = self.headings.after(line)
 
     def _is_row(self, place: int, line: str) -> bool:
-        """Keep a line and return True if it is a row of a table, or part of one."""
+        """Store line number `place` and return True if it is a thermo row or a part of one."""
         if match := _MULTI.match(line):
             self._end_record()
             self.record, self.record_line = ["Step", "=", match[1], "CPU", "=", match[2]], place
@@ -454,7 +455,7 @@ class _Reader:
         return self.table is not None and self._keep(_YAML_ROW.sub(r"\1", line), place)
 
     def _keep(self, row: str, place: int) -> bool:
-        """Keep a text and return True if it is a row of numbers."""
+        """Store `row` and return True if it is numbers; note its line `place` if it looks cut."""
         if self.rows.add_row(row.replace(",", " ")):
             self.commands = []  # apparent commands between rows were text of a `fix print`
             return True
@@ -473,7 +474,7 @@ class _Reader:
         self._keep(" ".join(record[2::3]), self.record_line)
 
     def open(self, names: Words, shown: Words, place: int) -> None:
-        """Begin a table with the header at a line."""
+        """Begin a table at line `place`, with standard column `names` that print as `shown`."""
         aliases = {new: name for name, new in zip(names, shown, strict=True) if new not in names}
         self.table = ThermoTable(
             self.path,
@@ -490,11 +491,11 @@ class _Reader:
         self.n_learning_rows = int(self.is_learning)
 
     def _run(self) -> str:
-        """The last command that writes a table; "" if none is echoed since the last row."""
+        """Return the name of the last command since the last row that writes a table, or ""."""
         return next((words[0] for words in reversed(self.commands) if words[0] in RUNS), "")
 
     def _close(self, n_steps: int | None = None) -> None:
-        """End the table that is being read. `n_steps` is the length of a run that has finished."""
+        """Finish and store the current table; `n_steps` is the run's length, None if unfinished."""
         self._end_record()
         table, self.table = self.table, None
         rows, self.rows = self.rows, NumberRows("", "")
@@ -516,7 +517,7 @@ class _Reader:
             self.commands = []
 
     def _add(self, table: ThermoTable, alarms: list[str], n_steps: int | None) -> None:
-        """Keep a table with the rows that are thermo output, and with a column Step."""
+        """Store a table with its steps, true thermo rows and extrapolation warnings (`alarms`)."""
         if "Step" not in table.names:
             start, interval = self.first_step, self.interval_now
             counted = counted_steps(table.names, table.values, start, interval, n_steps)
@@ -541,7 +542,7 @@ class _Reader:
         self.tables.append(table)
 
     def _add_unread(self, table: ThermoTable, reason: str, n_steps: int | None) -> None:
-        """Keep a run whose rows cannot be used, so that it has a number and can be named."""
+        """Store an empty table for a run unreadable for `reason`, so that it keeps its number."""
         unread = f"{reason}: add step to thermo_style custom"
         table = replace(table, names=("Step",), values=np.empty((0, 1)), n_atoms=self.n_atoms)
         self.tables.append(replace(table, unread=unread))
@@ -550,10 +551,11 @@ class _Reader:
     def _find_damage(
         self, table: ThermoTable, steps: Array, chosen: NDArray[np.bool_], at_last_step: bool
     ) -> str:
-        """Return a sentence on a line with numbers in the place of a missing row, or "".
+        """Return an error message if a broken line stands in place of a thermo row, or else "".
 
-        Other such lines are from `fix print`. Those after the last row of a killed run are left out
-        with a warning.
+        `chosen` masks the thermo rows among `steps`; `at_last_step` says that the run finished.
+        Other lines with numbers are from `fix print`. Those after the last row of a killed run are
+        left out with a warning.
         """
         n_before, lines = np.array(self.others).reshape(-1, 2).T
         stride = self.interval_now or most_common_stride(steps[chosen].astype(np.int64))
@@ -581,8 +583,8 @@ def _find_thermo_rows(steps: Array, interval: int | None, at_last_step: bool) ->
     """Return a mask of the rows that are thermo output, among lines with as many numbers.
 
     `fix print` may write others between them. Thermo output is at the first step, at multiples of
-    the interval and, at the end of a run, at its last step. At the same step, `fix print`
-    writes first.
+    the interval and, at the end of a run, at its last step. At the same step, `fix print` writes
+    first. `interval` is None if unknown; `at_last_step` says that the run finished.
     """
     rising = bool((np.diff(steps) > 0).all())
     if interval is None:

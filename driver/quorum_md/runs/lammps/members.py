@@ -127,7 +127,10 @@ def member_energies_eV(log: ThermoTable) -> Array:
 
 
 def _list_member_styles(script: Script) -> dict[str, int]:
-    """The styles that hybrid/scaled has K times with the factor 1/K, each with its K."""
+    """Return the pair styles that hybrid/scaled averages, each with its number of members K.
+
+    Such a style appears K > 1 times, each time with the factor 1/K.
+    """
     return {
         style: len(factors)
         for style, factors in _factors_of_styles(script).items()
@@ -136,7 +139,10 @@ def _list_member_styles(script: Script) -> dict[str, int]:
 
 
 def _columns_of_style(log: ThermoTable, style: str, size: int) -> Words:
-    """The columns with the energy of each use of a style; none unless all are printed."""
+    """Return the names of the columns with the energies of the `size` uses of a pair style.
+
+    The uses are those in a hybrid pair style, in order. The result is empty unless all are printed.
+    """
     parts = _parts_of_computes(log.script)
     printed = {parts.get(_source(name, log.script)): name for name in log.names}
     columns = tuple(printed.get((style, k), "") for k in range(size))
@@ -144,7 +150,11 @@ def _columns_of_style(log: ThermoTable, style: str, size: int) -> Words:
 
 
 def _sum_other_styles(log: ThermoTable) -> Array | float:
-    """(n, K) energies of the further styles of each member, such as its own ZBL core."""
+    """Sum the energies of the further pair styles of each member, such as its own ZBL core.
+
+    The result has the shape (n_rows, n_members) and the unit of the log, or is 0.0 without such
+    styles. A style whose energies are not printed is left out with a warning.
+    """
     script, parts = log.script, _parts_of_computes(log.script)
     own = [parts.get(_source(name, script), ("", 0)) for name in script.member_columns]
     styles = [x for x, size in _list_member_styles(script).items() if size == len(own)]
@@ -207,7 +217,7 @@ def last_digit(values: Array) -> float:
 
 
 def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
-    """The vectors among some columns, such as "c_members", each with the names of its elements."""
+    """Find the vectors among column names, and map "c_members" to ("c_members[1]", …)."""
     elements = [match[1] for name in dict.fromkeys(names) if (match := _ELEMENT.fullmatch(name))]
     return {
         vector: tuple(f"{vector}[{k + 1}]" for k in range(elements.count(vector)))
@@ -277,6 +287,7 @@ def shares(log: ThermoTable, columns: Words) -> Array | None:
         return None
 
     def is_potential(weights: Array) -> bool:
+        """Return whether the columns, summed with these weights, give the potential energy."""
         return np.allclose(energies @ weights, potential, 1e-6, 1e-6)
 
     equal = np.full(len(columns), 1 / len(columns))
@@ -308,7 +319,11 @@ def names_of(script: Script, columns: Words) -> Words:
 
 
 def _name_potential(script: Script, style: str, nth: str) -> str:
-    """Name the pair style, or one part of it, by its files, or else by its coefficients."""
+    """Name the pair style, or one part of it, by its files, or else by its coefficients.
+
+    `style` is a part of a hybrid, or "" for the whole pair style. `nth` says which use of that part
+    is meant, from "1"; it is "" if there is only one.
+    """
     styles = [ACCELERATOR.sub("", word) for word in script.pair_style]
     words = [word for line in script.pair[1:] for word in line[2:]] + styles[1:]
     if style:
@@ -326,7 +341,7 @@ def _name_potential(script: Script, style: str, nth: str) -> str:
 
 
 def _averaging_fix(script: Script) -> Fix | None:
-    """The fix of `ave/time` that averages the energies of members over several steps, if any."""
+    """Return the `fix ave/time` that averages the member energies over several steps, or None."""
     for name in script.member_columns:
         fix = script.fixes.get(name[2:].partition("[")[0]) if name[:2] == "f_" else None
         if fix and fix.style == "ave/time" and (fix.args[1:2] != ("1",) or accumulates(fix)):
@@ -335,18 +350,22 @@ def _averaging_fix(script: Script) -> Fix | None:
 
 
 def _sums_to_one(factors: Iterable[float]) -> bool:
+    """Return whether the factors sum to 1 within 0.02, which allows for rounded input."""
     return bool(abs(sum(factors) - 1) < 0.02)
 
 
 def _factors(script: Script) -> dict[str, float]:
-    """Factors of pair_style hybrid/scaled, by the column "c_ID" of `compute ID all pair STYLE`."""
+    """Map each column "c_ID" of `compute ID all pair STYLE` to its factor in hybrid/scaled."""
     known = _factors_of_styles(script)
     parts = _parts_of_computes(script).items()
     return {name: known[x][k] for name, (x, k) in parts if 0 <= k < len(known.get(x, ()))}
 
 
 def _factors_of_styles(script: Script) -> dict[str, list[float]]:
-    """The known factors of each use of a style in hybrid/scaled."""
+    """Map each style in pair_style hybrid/scaled to the factors of its uses, in order.
+
+    Factors of unknown value are left out. The result is empty for any other pair style.
+    """
     style, *words = script.pair_style or ("",)
     factors: dict[str, list[float]] = {}
     for before, word in pairwise(words if style.startswith("hybrid/scaled") else ()):
@@ -357,7 +376,10 @@ def _factors_of_styles(script: Script) -> dict[str, list[float]]:
 
 
 def _parts_of_computes(script: Script) -> dict[str, tuple[str, int]]:
-    """The style and the number of its use, from 0, by the column "c_ID" of its `compute pair`."""
+    """Map the column "c_ID" of each `compute pair` to its style and which use of it, from 0.
+
+    Computes that give only a part of the energy (evdwl or ecoul) are left out.
+    """
     parts = {}
     for name, (kind, *args) in script.computes.items():
         if kind == "pair" and args and not {"evdwl", "ecoul"} & {*args}:
@@ -368,7 +390,10 @@ def _parts_of_computes(script: Script) -> dict[str, tuple[str, int]]:
 
 
 def _source(name: str, script: Script) -> str:
-    """Return the column whose values `fix ave/time` passes on: "c_e1" for "f_members[1]"."""
+    """Return the column whose values `fix ave/time` passes on: "c_e1" for "f_members[1]".
+
+    Any other column `name` is returned unchanged.
+    """
     identity, _, place = name[2:].rstrip("]").partition("[")
     fix = script.fixes.get(identity) if name[:2] == "f_" and place else None
     if fix is None or fix.style != "ave/time":

@@ -37,6 +37,7 @@ def is_older(release: str, other: str) -> bool:
 
 
 def _make_key(release: str) -> tuple[int, ...]:
+    """Return (year, month, day, update) for ordering LAMMPS releases; () for an unknown release."""
     match = _RELEASE.match(release)
     if not match:
         return ()

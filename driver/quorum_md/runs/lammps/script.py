@@ -229,7 +229,7 @@ class Script:
         return state, self.system, self.units, bool(self.norm), pair, scales, biases
 
     def _scales(self) -> list[str]:
-        """Variables that scale the potential, as in hybrid/scaled and `fix adapt`."""
+        """Return the variables that scale the potential in hybrid/scaled or `fix adapt`."""
         words = [word for line in self.pair for word in line]
         for fix in self.fixes.values():
             words += fix.args if fix.style in ("adapt", "adapt/fep") else ()
@@ -244,7 +244,7 @@ class Script:
         return " ".join(str(self.variables.get(name, "unknown")) for name in names)
 
     def _list_variables(self, fix: Fix) -> list[str]:
-        """The variables in the arguments of a fix; for a bias also in its formulas and regions."""
+        """Return the variables "v_name" in a fix's arguments, or a bias's formulas and regions."""
         words = [*fix.args]
         if fix.style.endswith("/lepton"):
             words += re.findall(r"\bv_\w+", " ".join(fix.args))
@@ -427,7 +427,11 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
 
 
 def _parse_cell_A(lower: str, upper: str, tilts: str) -> tuple[tuple[float, ...], ...]:
-    """Return the rows of a cell whose columns are its vectors; none for a damaged line."""
+    """Build the cell matrix in Å, with the vectors as columns, from a "box =" line of a log.
+
+    `lower` and `upper` are the corners and `tilts` is "xy xz yz", each as a text of three numbers.
+    The result is empty for a damaged line.
+    """
     try:
         x, y, z = (float(b) - float(a) for a, b in zip(lower.split(), upper.split(), strict=True))
         xy, xz, yz = map(float, tilts.split())
@@ -437,7 +441,7 @@ def _parse_cell_A(lower: str, upper: str, tilts: str) -> tuple[tuple[float, ...]
 
 
 def _modify(fix: Fix, args: list[str]) -> Fix:
-    """Return a fix after the arguments of `fix_modify`."""
+    """Return a copy of a fix with the `energy` and `virial` options in `args` of `fix_modify`."""
     options = dict(pairwise(args))
     if "energy" in options:
         fix = replace(fix, in_energy=options["energy"] in ON)
@@ -445,7 +449,11 @@ def _modify(fix: Fix, args: list[str]) -> Fix:
 
 
 def _with_start(s: Script, words: Words) -> Script:
-    """Update the settings that describe velocities and positions before the dynamics."""
+    """Return the settings `s` after the command `words`, as far as the initial state goes.
+
+    They record whether velocities were created or the rotation was removed, whether the atoms have
+    moved yet, and which computes were defined before they moved.
+    """
     match words:
         case ["velocity", group, "create", *args]:
             lacks_rotation = group == "all" and dict(pairwise(args)).get("rot") in ON
@@ -465,7 +473,10 @@ def _with_start(s: Script, words: Words) -> Script:
 
 
 def _with_thermometers(s: Script, words: Words) -> Script:
-    """Update the settings that say which atoms and degrees of freedom a temperature counts."""
+    """Return the settings `s` after the command `words`, as far as temperature computes go.
+
+    They record which compute each fix uses, and which atoms and degrees of freedom it counts.
+    """
     options = dict(pairwise(words))
     match words:
         case ["compute", name, group, *_]:
@@ -487,7 +498,10 @@ def _with_thermometers(s: Script, words: Words) -> Script:
 
 
 def _with_fix_inputs(s: Script, words: Words) -> Script:
-    """Update the regions, variables, velocities and pressure computes through which fixes act."""
+    """Return the settings `s` after the command `words`, as far as the inputs of fixes go.
+
+    These are regions, per-atom variables, set velocities and the pressure computes of barostats.
+    """
     match words:
         case ["region", name, *args]:
             return replace(s, _regions=s._regions | {name: tuple(args)})
@@ -509,7 +523,7 @@ def _with_fix_inputs(s: Script, words: Words) -> Script:
 
 
 def _with_box(s: Script, words: Words) -> Script:
-    """Update the boundary conditions and the number of atom types."""
+    """Return `s` with the boundaries and the number of atom types after the command `words`."""
     if words[0] in ("boundary", "change_box") and "boundary" in words:
         kinds = {*words[words.index("boundary") + 1 :][:3]}
         return replace(s, is_open=kinds != {"p"}, is_isolated="p" not in kinds)
@@ -519,6 +533,7 @@ def _with_box(s: Script, words: Words) -> Script:
 
 
 def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
+    """Return a copy of the dictionary `known` without the key `name`, which may be absent."""
     return {key: value for key, value in known.items() if key != name}
 
 

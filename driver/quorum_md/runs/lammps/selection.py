@@ -129,7 +129,7 @@ def select(
 
 
 def _last_run(tables: Sequence[ThermoTable]) -> ThermoTable:
-    """The last table with dynamics; a last `run 0` is an evaluation, not a run."""
+    """Return the last table with dynamics, skipping any `run 0`; without one, the last table."""
     with_dynamics = [
         table for table in tables if len(table.values) > 1 or _is_unread_dynamics(table)
     ]
@@ -137,7 +137,7 @@ def _last_run(tables: Sequence[ThermoTable]) -> ThermoTable:
 
 
 def _is_unread_dynamics(table: ThermoTable) -> bool:
-    """True for a run without readable rows, unless it is a `run 0`."""
+    """Return whether a table is of a run whose rows cannot be read, other than a `run 0`."""
     return bool(table.unread) and ("run", "0") not in [words[:2] for words in table.commands[-1:]]
 
 
@@ -160,7 +160,12 @@ def _keep_one_state(
     left_out: _LeftOut,
     named: bool,
 ) -> list[ThermoTable]:
-    """Keep the tables that no change of state separates from `last`; add the rest to `left_out`."""
+    """Keep the tables that no change of state separates from `last`; add the rest to `left_out`.
+
+    `last` is the run whose settings decide. `every` has all tables of the logs, in which changes
+    are sought. `left_out` lists tables by the reason for leaving them out. With `named`, the user
+    chose the tables, and only a certain change separates them.
+    """
     place = tables.index(last)
     kept = [last]
     for word, others in (("before", tables[:place][::-1]), ("after", tables[place + 1 :])):
@@ -177,13 +182,17 @@ def _keep_one_state(
 
 
 def _number(table: ThermoTable) -> int:
+    """Return the position of a table among all tables, from 1, as a key for sorting."""
     return table.number
 
 
 def _with_energy(
     tables: list[ThermoTable], last: ThermoTable, left_out: _LeftOut
 ) -> list[ThermoTable]:
-    """Keep the tables with the same kind of potential energy as `last`; the rest is `left_out`."""
+    """Return the tables whose potential energy is known and includes the same fixes as `last`.
+
+    The others are added to `left_out`, under the reason. If `last` has no energy, all are kept.
+    """
     if potential_energy(last) is None:
         return tables
     fixes = fixes_in_energy(last)
@@ -197,7 +206,10 @@ def _with_energy(
 
 
 def _with_regular_rows(tables: list[ThermoTable], left_out: _LeftOut) -> list[ThermoTable]:
-    """Drop leading tables that have only a first and a last row, far apart."""
+    """Return the tables without the leading ones that have only two rows, far apart.
+
+    These are added to `left_out`, under the reason. If no table has over two rows, all are kept.
+    """
     stride = _stride(tables)
     sparse = [*takewhile(lambda x: len(x.steps) == 2 and np.ptp(x.steps) > 2 * stride, tables)]
     if not sparse or max(len(table.steps) for table in tables) <= 2:
@@ -207,14 +219,14 @@ def _with_regular_rows(tables: list[ThermoTable], left_out: _LeftOut) -> list[Th
 
 
 def _stride(tables: Sequence[ThermoTable]) -> int:
-    """Steps between the rows of the table that has them farthest apart."""
+    """Return the longest regular output interval, in steps, of tables with over two rows, or 1."""
     return max((most_common_stride(t.steps) for t in tables if len(t.steps) > 2), default=1)
 
 
 def _with_common_columns(
     tables: list[ThermoTable], last: ThermoTable, notes: list[str]
 ) -> list[ThermoTable]:
-    """Prepare tables for joining, and note the columns that they do not share.
+    """Return the tables prepared for joining; append the columns that some lack to `notes`.
 
     Runs that give the potential energy by different columns all get PotEng. A column is removed
     from runs that define it differently from `last`.
@@ -243,13 +255,14 @@ def _with_common_columns(
 
 
 def _with_columns(table: ThermoTable, names: tuple[str, ...]) -> ThermoTable:
+    """Return the table with only the columns `names`, in that order."""
     if names == table.names:
         return table
     return replace(table, names=names, values=table.values[:, [*map(table.names.index, names)]])
 
 
 def _describe_left_out(left_out: _LeftOut) -> list[str]:
-    """A note for each reason to leave out tables."""
+    """Return a note for each reason in `left_out`, which names the runs left out for it."""
     notes: list[str] = []
     for reason, tables in left_out.items():
         n_rows = sum(len(table.values) for table in tables)
@@ -259,7 +272,7 @@ def _describe_left_out(left_out: _LeftOut) -> list[str]:
 
 
 def _name_runs(tables: Sequence[ThermoTable]) -> str:
-    """Numbers of tables for messages: "run 1", "runs 1, 3", or "runs 1 to 50"."""
+    """Name the numbers of tables for a message: "run 1", "runs 1, 3", or "runs 1 to 50"."""
     numbers = ", ".join(str(table.number) for table in tables)
     if tables[-1].number - tables[0].number + 1 == len(tables) > 5:
         numbers = f"{tables[0].number} to {tables[-1].number}"
@@ -267,7 +280,7 @@ def _name_runs(tables: Sequence[ThermoTable]) -> str:
 
 
 def _difference(table: ThermoTable, last: ThermoTable) -> str:
-    """The difference between the settings of two tables, for messages."""
+    """Return a phrase that says how the settings of `table` differ from those of `last`."""
     own, others = _describe(table), _describe(last)
     if own != others:
         return f"with other settings ({own}) than the last one ({others})"
@@ -279,7 +292,7 @@ def _difference(table: ThermoTable, last: ThermoTable) -> str:
 
 
 def _describe(table: ThermoTable) -> str:
-    """Settings of a table, for messages."""
+    """Return a table's temperature, pressure, biases and potential as a phrase for messages."""
     script, ensemble = table.script, table.script.ensemble
     words = ["" if ensemble.problem else "no thermostat"]  # a ramp has no temperature either
     if ensemble.temperature_K is not None:
@@ -293,7 +306,12 @@ def _describe(table: ThermoTable) -> str:
 
 
 def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str]) -> ThermoTable:
-    """Concatenate the tables of a run and its restarts."""
+    """Concatenate the tables `same` of a run and its restarts, with the settings of `last`.
+
+    Rows that a later run repeated, or that lie between the regular output, are dropped with a
+    remark in `notes`. `path` names the logs in messages. Raise `QuorumError` if fewer than two rows
+    remain.
+    """
     steps = np.concatenate([table.steps for table in same])
     keep = current_branch(steps)
     ends = np.cumsum([len(table.steps) for table in same])[:-1]
@@ -392,7 +410,10 @@ def table_groups(
 
 
 def _explain_omission(table: ThermoTable, each: str) -> str:
-    """The reason why a table is in none of the runs of `table_groups`."""
+    """Return a phrase that says why a table is in none of the runs of `table_groups`.
+
+    `each` is the setting in which those runs may differ, such as "temperature".
+    """
     script = table.script
     if table.command not in ("run", ""):
         return f"no molecular dynamics: {table.command}"

@@ -58,7 +58,10 @@ def with_swaps_in_turn(run: Run, parts: Sequence[tuple[Run, Script]]) -> Run:
 
 
 def _later_counters(run: Run, script: Script) -> tuple[str, ...]:
-    """The columns of `fix quorum/swap` that follow its numbers of atoms."""
+    """Return the names of the columns of `fix quorum/swap` after its numbers of atoms per type.
+
+    They are counters, and so not observables. Only columns that the run has are returned.
+    """
     names = []
     for fix in _swap_fixes(script):
         if fix.style == "quorum/swap" and (n := len(swapped_types(fix, script))):
@@ -102,9 +105,14 @@ def count_swaps(run: Run, script: Script, n_types: int = 1) -> dict[str, Array]:
 
 
 def _counts_of_fix(run: Run, fix: Fix, kinds: Sequence[str]) -> list[Array]:
-    """Accepted swaps (n,) of each type of a fix; empty if the run lacks their columns."""
+    """Return the cumulative accepted swaps of a fix, shape (n_rows,), for each of its types.
+
+    `kinds` lists the atom types that the fix swaps. The result is empty if the run lacks the
+    columns.
+    """
 
     def columns(names: Sequence[str]) -> list[Array]:
+        """Return the values of the named columns, or an empty list if the run lacks any."""
         has_all = all(map(run.table.has, names))
         return [run.table.column(name).values for name in names] if has_all else []
 
@@ -124,9 +132,10 @@ def _counts_of_fix(run: Run, fix: Fix, kinds: Sequence[str]) -> list[Array]:
 
 
 def _count_transmutations(run: Run, fix: Fix, n_types: int) -> list[Array]:
-    """Return the least number (n,) of moves of `fix sgcmc` that each type has taken part in.
+    """Return for each type a cumulative lower bound, shape (n_rows,), on its `fix sgcmc` moves.
 
-    With two types, each move concerns both. With more, only the concentrations tell them apart.
+    With two types, each move concerns both. With more, only the concentrations tell them apart. The
+    result is empty if the run lacks the columns for this.
     """
     name = f"f_{fix.identity}"
     every = number_of(fix.args[0], {}) if fix.args else None
@@ -143,21 +152,25 @@ def _count_transmutations(run: Run, fix: Fix, n_types: int) -> list[Array]:
 
 
 def _name_concentration_column(fix: Fix, place: int) -> str:
-    """The column of `fix sgcmc` with the concentration of the type at a place, from 0."""
+    """Name the column of `fix sgcmc` with the concentration of the type at `place`, from 0."""
     return f"f_{fix.identity}[{3 + place}]"
 
 
 def _name_type_column(fix: Fix, place: int) -> str:
-    """The column of `fix quorum/swap` at a place, from 0, behind its general counters."""
+    """Name the column of `fix quorum/swap` at index `place`, from 0, after its general counters.
+
+    These columns have the number of atoms of each type, and then the accepted swaps of each type.
+    """
     return f"f_{fix.identity}[{COUNTERS['quorum/swap'] + 1 + place}]"
 
 
 def _swap_fixes(script: Script) -> list[Fix]:
+    """Return the active fixes that change the types of atoms by Monte Carlo moves."""
     return [fix for fix in script.fixes.values() if fix.style in SWAP_STYLES]
 
 
 def _list_paired_types(fix: Fix, script: Script) -> list[str]:
-    """The types of a fix, without those that its keyword `pairs` leaves out."""
+    """Return the atom types that a swap fix acts on, except those that `pairs` gives no weight."""
     words = values_of(fix, "pairs")
     pairs = zip(words[::3], words[1::3], words[2::3], strict=False)
     named = {kind for *pair, weight in pairs if number_of(weight, {}) for kind in pair}
@@ -166,7 +179,7 @@ def _list_paired_types(fix: Fix, script: Script) -> list[str]:
 
 
 def _name(kind: str, script: Script) -> str:
-    """The element of a type, if pair_coeff names those of all."""
+    """Return the element of the atom type `kind`; "type N" unless pair_coeff names all elements."""
     names = {str(k): name for k, name in enumerate(names_of_types(script), 1)}
     if kind in names.values():  # a label
         return kind
@@ -204,7 +217,11 @@ def mark_cycles(tables: Sequence[ThermoTable]) -> list[ThermoTable]:
 
 
 def _find_cycle(tables: Sequence[ThermoTable]) -> range:
-    """Return the places from the first swaps that recur to the end of the last turn."""
+    """Return the indices of the consecutive tables in which sets of swap fixes take turns.
+
+    The range runs from the first set that recurs to the end of the last turn, and is empty if none
+    recurs.
+    """
     swaps = [list_swaps(x.script) for x in tables]
     turns = [own for own, _ in groupby(swaps)]
     recurring = {own for own in {*turns} if own and turns.count(own) > 1}

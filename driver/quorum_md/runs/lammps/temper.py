@@ -35,6 +35,7 @@ class Ladders:
     """
 
     def __init__(self, logs: Sequence[list[ThermoTable]]) -> None:
+        """Sort `logs`, each a list of thermo tables, into plain logs and jobs with `temper`."""
         self._begins_with_main_log = bool(logs) and _is_main_log(logs[0])
         self._plain: list[list[ThermoTable]] = []
         self._ladders: dict[Path, _Ladder] = {}  # by the path of the main log
@@ -48,6 +49,10 @@ class Ladders:
                 self._plain.append(log)
 
     def _add_replica(self, path: Path) -> None:
+        """Register the log of one replica, "log.lammps.N", with the job of its main log.
+
+        Raise `QuorumError` unless its name ends in a number and the main log lies beside it.
+        """
         main = path.with_suffix("")
         number = path.suffix[1:]
         if main not in self._ladders and number.isdecimal() and main.is_file():
@@ -131,6 +136,7 @@ def is_main_log(path: PathLike) -> bool:
 
 
 def _is_main_log(log: list[ThermoTable]) -> bool:
+    """Return whether the first table has the columns "Step T0 T1 …" of `temper`'s main log."""
     names = log[0].names
     return len(names) > 2 and names == ("Step", *(f"T{k}" for k in range(len(names) - 1)))
 
@@ -139,6 +145,7 @@ class _Ladder:
     """The logs of one job with `temper`."""
 
     def __init__(self, path: Path, exchanges: list[ThermoTable]) -> None:
+        """Keep the `path` of the main log and its tables, `exchanges`, one for each `temper`."""
         self.path = path
         self.given: set[int] = set()  # numbers of the replicas whose logs the user named
         self._exchanges = exchanges
@@ -171,7 +178,13 @@ class _Ladder:
         return [_first_temperature(log) for log in self.logs]
 
     def merge(self, temperature_K: float | None, notes: list[str]) -> list[ThermoTable]:
-        """Return the rows of all replicas at one temperature."""
+        """Return the thermo tables with the rows that any replica wrote at one temperature.
+
+        With None for `temperature_K`, take the initial temperature of the replica whose log the
+        user gave. A remark on the choice is appended to `notes`. Raise `QuorumError` if this
+        selects no single temperature, if there are no rows at it, or if the logs are not of one
+        job.
+        """
         path = self.path
         kelvins = self.kelvins
         listed = ", ".join(f"{value:g}" for value in kelvins)
@@ -224,7 +237,10 @@ class _Ladder:
 
 
 def _describe_conditions(log: list[ThermoTable]) -> dict[str, str]:
-    """Return the settings of a replica under its last `temper` that all replicas must share."""
+    """Return a replica's pressure and potential under its last `temper`, as texts to compare.
+
+    All replicas must share them. The result is empty if the log has no table of `temper`.
+    """
     scripts = [x.script for x in with_scripts([log]) if x.command in _TEMPERS]
     if not scripts:
         return {}
@@ -236,6 +252,7 @@ def _describe_conditions(log: list[ThermoTable]) -> dict[str, str]:
 
 
 def _first_temperature(log: list[ThermoTable]) -> float:
+    """Return the temperature in K of a replica's first `temper`, or raise `QuorumError`."""
     tempers = (words for table in log for words in table.commands if words[0] in _TEMPERS)
     try:
         return positive_temperature(number(next(tempers)[3]))
@@ -247,6 +264,11 @@ class _SortedRows:
     """The rows that all replicas wrote in one run, in the order of their states and steps."""
 
     def __init__(self, tables: dict[int, ThermoTable], exchanges: ThermoTable | None) -> None:
+        """Join the `tables` of one run, given by replica number, and sort the rows by state.
+
+        `exchanges` is the main log's table of states; with None, each replica stays in its own
+        state.
+        """
         self._tables = tables
         self._has_exchanges = exchanges is not None
         self._states = {k: _find_states(k, table, exchanges) for k, table in tables.items()}
@@ -260,7 +282,11 @@ class _SortedRows:
         self._sorted_states = states[order]
 
     def select(self, state: int, own: ThermoTable) -> ThermoTable:
-        """Return the table `own` with the rows of a state, and with a column `REPLICA`."""
+        """Return a copy of the table `own` with the rows that any replica wrote in `state`.
+
+        States are the temperatures, numbered from 0. A column `REPLICA` names the writer of each
+        row.
+        """
         start, end = np.searchsorted(self._sorted_states, [state, state + 1])
         departures = [
             departure
@@ -280,9 +306,10 @@ class _SortedRows:
 
 
 def _find_states(replica: int, table: ThermoTable, exchanges: ThermoTable | None) -> Array:
-    """Return the state of each row (n,) of a replica; -1 where it is not known.
+    """Return the index of the temperature at which a replica wrote each row; -1 if unknown.
 
     The row at the step of an exchange is written before it, and belongs to the state before.
+    `exchanges` is the main log's table of states; with None, the replica stays in its own state.
     """
     if exchanges is None:
         return np.full(len(table.steps), float(replica))
