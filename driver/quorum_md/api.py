@@ -29,7 +29,7 @@ from .learning.diagrams.start import run_loop
 from .learning.diagrams.template import make_lattice_phases
 from .models.dft.handover import SCRIPT, write_calculator
 from .models.dft.inputs import MOMENTS
-from .models.dft.labeller import NeedsPerson, OtherSettings
+from .models.dft.labeller import NeedsUser, OtherSettings
 from .models.potential import find_model
 from .phases import analyse
 from .phases.execution.child import OUTPUT, run_as_child
@@ -240,7 +240,7 @@ def _run_tables(
         write_run_file(paths[0], "phase_diagram", tables, files)
         try:
             return _run_file(str(paths[0]), ranks)
-        except (UnfinishedError, NeedsPerson):
+        except (UnfinishedError, NeedsUser):
             raise
         except QuorumError as error:  # a refused call leaves the folder with its former input
             for path, content in former.items():

@@ -3,7 +3,7 @@
 import pytest
 
 from quorum_md.base.lammps_words import commands_of, words_of
-from quorum_md.lammps.scripts import Line, law_of, read_script
+from quorum_md.lammps.scripts import Line, join_dynamics_commands, read_script
 from quorum_md.structures.beside import facts_beside
 
 
@@ -37,7 +37,7 @@ def test_branches_of_if_are_commands(tmp_path):
 
 def test_the_text_that_checkpoints_hash_stays_as_released():
     line = Line("in.a", 1, ' variable  a equal "1  + $(2  + 3)" ')
-    assert law_of([line]) == 'variable a equal "1 + $(2  + 3)"'
+    assert join_dynamics_commands([line]) == 'variable a equal "1 + $(2  + 3)"'
 
 
 def test_a_dump_whose_name_is_in_quotes(tmp_path):

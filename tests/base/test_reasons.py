@@ -11,7 +11,7 @@ import pytest
 
 from quorum_md.averages import reweight
 from quorum_md.base.reasons import Kind, Problem, Reason, problem_in, verdict_of
-from quorum_md.base.remedies import Remedy, worded
+from quorum_md.base.remedies import Remedy, override_advice
 from quorum_md.cli import parser_of
 from quorum_md.cli.advice import remedies_of
 from quorum_md.errors import QuorumError
@@ -95,6 +95,6 @@ def test_the_manual_has_every_kind():
 )
 def test_a_command_advises_the_options_that_it_has(words, advised):
     command, *arguments = words.split()
-    with worded(remedies_of(parser_of(command).parse_args(arguments))):
+    with override_advice(remedies_of(parser_of(command).parse_args(arguments))):
         assert {*re.findall(r"--([\w-]+)", " ".join(map(str, Remedy)))} == {*advised.split()}
     assert "--" not in " ".join(map(str, Remedy))

@@ -22,7 +22,7 @@ from ipi.scripting import InteractiveSimulation
 from ipi_tools import direct, simulation, system
 from lammps_tools import write_data
 from quorum_md import load_potential
-from quorum_md.ipi.lookout import spare_members
+from quorum_md.ipi.lookout import skip_unused_members
 
 ELEMENTS, STEPS = ["Nb", "Mo", "Ta", "W"], 200
 
@@ -53,7 +53,7 @@ def in_ipi(atoms, model, every):
     atoms.write("start.xyz")
     field = direct(attributes="threaded='false'", model=model)
     run = InteractiveSimulation(simulation(force_field=field, systems=system(), stride=every))
-    spare_members(run)
+    skip_unused_members(run)
     return lambda: run.run(STEPS)
 
 

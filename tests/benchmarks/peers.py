@@ -46,7 +46,7 @@ from mpi4py import MPI  # noqa: F401  isort: skip
 
 import lammps
 from ipi_tools import direct, simulation, system
-from quorum_md.ipi.patches import spare_threads
+from quorum_md.ipi.patches import use_main_thread
 from quorum_md.lammps import plugin
 from quorum_md.models import load_potential
 from quorum_md.models.compiled import parameters_of_shipped, sizes_of
@@ -209,7 +209,7 @@ def small_cell() -> list[Row]:
     )
     with contextlib.redirect_stdout(io.StringIO()):
         ipi = InteractiveSimulation(text)
-    spare_threads(ipi)  # as `quorum i-pi` does
+    use_main_thread(ipi)  # as `quorum i-pi` does
     timers = {
         "LAMMPS": in_lammps(script(atoms, "quorum nbmotaw2")),
         "ASE": by_steps(VelocityVerlet(moving, units.fs).run, 50),

@@ -8,7 +8,7 @@ from dft_tools import labelled
 from made_up_slurm import MadeUpSlurm
 from quorum_md.models.dft import jobs, labeller
 from quorum_md.models.dft.code import Code
-from quorum_md.models.dft.labeller import Labeller, NeedsPerson, Submitted
+from quorum_md.models.dft.labeller import Labeller, NeedsUser, Submitted
 from quorum_md.models.dft.reference import Reference
 from quorum_md.models.dft.store import Store
 
@@ -82,7 +82,7 @@ def test_a_run_waits_for_a_place(tmp_path, make_slurm, monkeypatch):
 def test_a_lasting_refusal_is_told(tmp_path, make_slurm):
     program = make_slurm().folder / "slurm"
     program.write_text("#!/bin/sh\necho 'sbatch: error: invalid partition specified'; exit 1\n")
-    with pytest.raises(NeedsPerson, match="invalid partition"):
+    with pytest.raises(NeedsUser, match="invalid partition"):
         label(tmp_path)
 
 

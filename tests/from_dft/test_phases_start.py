@@ -20,7 +20,7 @@ from quorum_md.learning.diagrams.input import make_start_file, read_diagram
 from quorum_md.learning.diagrams.transfer import Transfer
 from quorum_md.models.dft import jobs
 from quorum_md.models.dft.code import name_method
-from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.models.dft.labeller import NeedsUser
 from quorum_md.phases.search.by_reference import searched
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
@@ -139,7 +139,7 @@ def calculator(atoms):
         loop._check_ranking([*map(loop._prepare_crystal, loop._list_ranked())])
         return loop.settings.phases
 
-    with pytest.raises(NeedsPerson, match="puts bcc near the hull") as error:
+    with pytest.raises(NeedsUser, match="puts bcc near the hull") as error:
         rank("above_hull_meV = 5")
     assert "bcc" in rank(str(error.value).split("give ")[1].split(" in ")[0])
 

@@ -405,5 +405,5 @@ def test_pistons_move_with_their_cells_and_keep_their_energy_in_kT(monkeypatch):
     hot = SimpleNamespace(p=np.array([-3.0]), m=[9.0], temp=400.0)
     before = [x.p[0] / np.sqrt(x.m[0] * x.temp) for x in (cold, hot)]
     monkeypatch.setattr(exchange, "barostat", lambda piston: piston)
-    exchange.move_pistons([(cold, hot), (hot, cold), (None, None)])
+    exchange.transfer_piston_momenta([(cold, hot), (hot, cold), (None, None)])
     assert [x.p[0] / np.sqrt(x.m[0] * x.temp) for x in (hot, cold)] == pytest.approx(before)

@@ -171,7 +171,7 @@ def test_a_plugin_in_the_path_of_lammps_serves(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("LAMMPS_PLUGIN_PATH", "elsewhere:build")
     assert plugin.is_built() and main(["lammps", "path"]) == 0
     assert capsys.readouterr().out.strip() == str(tmp_path / "build")
-    plugin.announce()  # for jobs in other folders
+    plugin.export_plugin_path()  # for jobs in other folders
     assert os.environ["LAMMPS_PLUGIN_PATH"] == f"{tmp_path}/elsewhere:{tmp_path}/build"
 
 

@@ -12,7 +12,7 @@ from lammps_tools import run_lammps
 from quorum_md.averages.members import are_linear
 from quorum_md.models import load_potential
 from quorum_md.runs.lammps.log import read_log, with_scripts
-from quorum_md.runs.members import restore_mark
+from quorum_md.runs.members import restore_linear_relation
 
 MODEL = "nbmotaw3"  # its members are computed only at some steps
 STYLE = f"pair_style quorum {MODEL} outside ignore\npair_coeff * * Nb W"
@@ -232,7 +232,7 @@ def test_the_log_states_the_kind_of_members(folder):
     tables = [read_log(folder / f"{name}.log")[0] for name in ("nve", "hmc_copied")]
     rounded_eV = np.vstack([6000 * table.values[:, -32:] for table in tables]).round(1)
     rounded_eV = (rounded_eV[0] + (rounded_eV - rounded_eV[0]) / 6000**0.5).round(1)
-    assert not are_linear(rounded_eV) and are_linear(restore_mark(rounded_eV, 0.1))
+    assert not are_linear(rounded_eV) and are_linear(restore_linear_relation(rounded_eV, 0.1))
 
 
 def test_every_command_that_the_manual_marks_has_a_case():

@@ -24,7 +24,7 @@ from quorum_md.learning.common.cells import (
     near_structures,
     small_cells,
 )
-from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.models.dft.labeller import NeedsUser
 
 DFT = Path(__file__).with_name("pair_dft.py")
 INPUT = """[structure]
@@ -143,7 +143,7 @@ def test_calculations_that_fail_are_counted_and_left_out(folder):
 def test_wrong_calculations_end_the_loop(folder, fault, said):
     cell = bulk("Cu", a=3.64, cubic=True)
     wanted = near_structures(cell, 5, np.random.default_rng(0))
-    with pytest.raises(NeedsPerson, match=said):
+    with pytest.raises(NeedsUser, match=said):
         labels_in(folder, fault).compute(wanted)
 
 

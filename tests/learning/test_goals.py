@@ -34,7 +34,7 @@ from quorum_md.learning.averages.state.round import values_of
 from quorum_md.learning.averages.state.rounds import Round, Rounds, Value
 from quorum_md.learning.common.cells import STRAINS, large_cell, scaled
 from quorum_md.learning.common.committee import Conditions, lenient
-from quorum_md.models.dft.labeller import NeedsPerson, for_units
+from quorum_md.models.dft.labeller import NeedsUser, for_units
 from quorum_md.units import thermal_energy_eV
 
 OBSERVABLE = '"lattice_parameter:fcc"'
@@ -207,7 +207,7 @@ def test_one_arrangement_at_seven_volumes_has_no_wrong_units():
 
 
 def stop(*_):
-    raise NeedsPerson("the first structures are there")
+    raise NeedsUser("the first structures are there")
 
 
 # --- The box, and the shape of DFT's cells --------------------------------------------------------
@@ -296,7 +296,7 @@ def test_a_run_is_continued_only_where_that_decides():
 
 def test_an_error_beyond_the_longest_run_costs_no_further_dft():
     """The steps that the message advises are enough."""
-    with pytest.raises(NeedsPerson, match="needs about 400000; set steps = 50000 in"):
+    with pytest.raises(NeedsUser, match="needs about 400000; set steps = 50000 in"):
         lengths(run := FakeRun("a", 20.0, 0.5))
     assert run.n_steps == 1000
 

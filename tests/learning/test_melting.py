@@ -19,7 +19,7 @@ from quorum_md.learning.averages.runs.melting import MeltingRun, early_melting_p
 from quorum_md.learning.averages.state.rounds import Value
 from quorum_md.learning.common.committee import Conditions
 from quorum_md.pinning.input import read_pin
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 from quorum_md.units import thermal_energy_eV
 
 
@@ -86,7 +86,7 @@ def test_runs_are_added_where_a_member_melts(tmp_path, engine):
 
     def temperatures_K():
         melting.prepare(folder, 1000, 10_000)
-        return make_ready(read_pin(str(folder / "pin.toml"))).file.settings.state.temperatures_K
+        return prepare_input(read_pin(str(folder / "pin.toml"))).file.settings.state.temperatures_K
 
     assert temperatures_K() == (975.0, 1025.0)
     value = Value(1000, 1000.0, 5.0, 30.0, members=[873.0, 1000.0, 1070.0])

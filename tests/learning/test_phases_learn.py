@@ -21,7 +21,7 @@ from quorum_md.learning.averages.runs.melting import MeltingRun
 from quorum_md.learning.averages.state.folder import Folder
 from quorum_md.learning.averages.state.rounds import Value
 from quorum_md.learning.common.committee import Conditions
-from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.models.dft.labeller import NeedsUser
 from quorum_md.phases import run
 
 INPUT = """[structure]
@@ -178,7 +178,7 @@ def test_a_box_that_is_too_small_for_the_error_needs_a_person(
     """More atoms are advised only where the time step leaves room for the error."""
     monkeypatch.setattr("quorum_md.phases.fit.free_energy.TIMESTEP_ERROR_KT", timestep_kT)
     phases({"fcc": CRYSTAL, "bcc": replace(BCC, offsets=lambda *_: OFFSETS_EV / 3)})
-    with pytest.raises(NeedsPerson, match=advice):
+    with pytest.raises(NeedsUser, match=advice):
         Loop("transition_temperature", 1500, 4, TWO).value()
 
 

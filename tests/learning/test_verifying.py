@@ -17,7 +17,7 @@ from dft_tools import change
 from test_former_folders import content, finished, unpacked  # noqa: F401  fixtures
 
 from quorum_md.base.reasons import Kind, Reason
-from quorum_md.base.remedies import Remedy, worded
+from quorum_md.base.remedies import Remedy, override_advice
 from quorum_md.cli import main
 from quorum_md.errors import warn
 from quorum_md.learning import learn
@@ -247,7 +247,7 @@ def test_errors_of_one_run_add_linearly_and_those_of_others_in_squares():
 def test_warnings_on_the_data_are_told_once_with_advice_for_learn(said):
     told = set()
     for off_GPa in (1.2, 1.3):
-        with telling_warnings(told), worded(REMEDIES):
+        with telling_warnings(told), override_advice(REMEDIES):
             warn(Reason(Kind.FEW_SINGLE_POINTS, "fit: α rests on 12 held-out structures"))
             warn(f"off by {off_GPa}; correct it, or {Remedy.NO_STRESS_OF_SOME}")
     assert said == ["  warning: off by 1.2; correct it, or set stress = false in [dft]"]

@@ -34,14 +34,14 @@ def test_a_hot_job_is_invalid_and_a_cool_one_is_not(tmp_path, engine):
     for name, kinds in (("solid-0020.0K", []), ("solid-2600.0K", ["outside_data"])):
         said = pin(tmp_path, "run", "run.toml", "--only", name)
         assert said.count(f"warning: {name}") == len(kinds)
-        reasons = read_job(tmp_path / "pin" / name).left_data()
+        reasons = read_job(tmp_path / "pin" / name).list_extrapolations()
         assert [(x.kind, x.level) for x in reasons] == [(kind, "invalid") for kind in kinds]
     if engine == "lammps":  # a checkpoint of 0.2.0 lists no alarms, but the log has them
         path = tmp_path / "pin" / name / "checkpoint.json"
         content = read_json(path, "")
         del content["outside_data"], content["format"], content["version"]
         write_json(path, content)
-        assert read_job(path.parent).left_data() == reasons
+        assert read_job(path.parent).list_extrapolations() == reasons
 
 
 @pytest.mark.parametrize(

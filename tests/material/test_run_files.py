@@ -14,7 +14,7 @@ from quorum_md.exchange.input import read_remd
 from quorum_md.learning.averages.input import read_learn
 from quorum_md.learning.averages.plan import check_programs, make_plan
 from quorum_md.pinning.input import read_pin
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 
 TEMPLATES = Path(__file__).parents[2] / "inputs" / "runs"
 READERS = {"pin": read_pin, "learn": read_learn, "remd": read_remd}
@@ -139,7 +139,7 @@ def test_an_error_names_the_key_as_the_file_has_it(command, old, new, message):
     with pytest.raises(QuorumError, match=re.escape(message)):
         file = read(command, old, new)
         if command == "pin":
-            make_ready(file)
+            prepare_input(file)
 
 
 @pytest.mark.parametrize(
@@ -156,12 +156,14 @@ def test_an_error_names_the_key_as_the_file_has_it(command, old, new, message):
 )
 def test_a_key_without_effect_gets_a_warning(command, old, new, key):
     with pytest.warns(QuorumWarning, match=re.escape(f"{key}: is not used")):
-        (make_ready if command == "pin" else check_programs)(read(command, old, new))
+        (prepare_input if command == "pin" else check_programs)(read(command, old, new))
 
 
 def test_pin_and_learn_need_no_lattice_parameter():
     """Mishin's copper has 3.615 Å at rest, and 3.70 Å at its melting point."""
-    assert make_ready(read("pin", ", lattice_A = 3.6", "")).box.cell == pytest.approx(3.69, 0.012)
+    assert prepare_input(read("pin", ", lattice_A = 3.6", "")).box.cell == pytest.approx(
+        3.69, 0.012
+    )
     plan = make_plan(read("learn", 'file = "bcc.xyz"', 'structure = "bcc", formula = "cu"'))
     assert plan.second.cell.get_volume() == pytest.approx(3.61**3 / 4)
 

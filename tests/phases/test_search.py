@@ -24,7 +24,7 @@ from quorum_md.learning.common.tables import make_reference
 from quorum_md.learning.diagrams.crystals import read_file_moments
 from quorum_md.learning.diagrams.input import read_diagram, system_for, with_phases
 from quorum_md.models.dft import jobs
-from quorum_md.models.dft.labeller import NeedsPerson
+from quorum_md.models.dft.labeller import NeedsUser
 from quorum_md.phases.search import by_reference, search
 from quorum_md.phases.system import prototypes
 from quorum_md.phases.system.input import read_phases
@@ -102,7 +102,7 @@ def test_lost_jobs_do_not_change_the_search(cluster, at_once):
 @pytest.mark.parametrize("n_results", [0, 2])
 def test_a_crystal_that_keeps_failing_stops_the_search(cluster, n_results):
     cluster.fails = lambda name, _: name == "fcc" and cluster.n_steps[name] >= n_results
-    with pytest.raises(NeedsPerson, match=r'node failure.*add \["fcc"\] to leave_out'):
+    with pytest.raises(NeedsUser, match=r'node failure.*add \["fcc"\] to leave_out'):
         run_search()
     change("phases.toml", "formula", 'leave_out = ["fcc"]\nformula')
     assert [*run_search().phases] == ["bcc", "melt"]

@@ -7,7 +7,7 @@ from scipy.optimize import brentq
 from two_phase_data import Model, _columns, _job
 
 from exact_series import ar1
-from quorum_md.pinning.melting import ideal
+from quorum_md.pinning.liquidus import ideal
 from quorum_md.units import BOLTZMANN_EV_K
 
 

@@ -11,7 +11,8 @@ from two_phase_data import write
 from exact_series import assert_unit_normal
 from quorum_md.averages.free_energy import shifts_with_errors
 from quorum_md.pinning.bulk import Fusion, Mean, bulk, melt_fraction, parabola, stiffening
-from quorum_md.pinning.melting import Point, branch, ideal, liquidus, point
+from quorum_md.pinning.liquidus import fit_liquidus, ideal
+from quorum_md.pinning.melting import Point, branch, point
 from quorum_md.pinning.report import analyse, lines
 from quorum_md.units import BOLTZMANN_EV_K
 
@@ -191,7 +192,7 @@ def test_errors_of_the_curve(kelvin):
     z, omega = [], []
     for _ in range(100):
         fusions = [fusion_of(melt, T, rng) for T in further]
-        fit = liquidus(branches_of(melt, rng, kelvin=kelvin), 0.5, fusions)
+        fit = fit_liquidus(branches_of(melt, rng, kelvin=kelvin), 0.5, fusions)
         # four of p and Ω; without the further enthalpies as many degrees of freedom less
         assert fit.freedom == 10 + 2 + len(further) - 4
         exact = np.array([melt.root(x) for x in fit.fractions[::12]])
@@ -233,7 +234,7 @@ def test_noise_that_points_have_in_common(monkeypatch, shared):
                     replace(p, shift=shifts_with_errors(own, whole), shift_noise_eV=errors)
                 )
             branches.append(replace(one, points=points))
-        fit = liquidus(branches, 0.5)
+        fit = fit_liquidus(branches, 0.5)
         spread.append(fit.members_K.var(axis=0, ddof=1))
         left = np.where(fit.model_errors_K > 0, fit.model_errors_K, np.nan)
         taken.append(spread[-1] - left**2)
@@ -268,13 +269,13 @@ def test_runs_give_their_noise_to_points():
 def test_a_melt_that_is_not_regular():
     melt, rng = Melt(), np.random.default_rng(4)
     branches = branches_of(melt, rng, 1e-4)
-    assert liquidus(branches, 0.5).reasons == []
+    assert fit_liquidus(branches, 0.5).reasons == []
     off = []
     for one in branches:
         skew = 0.3 * (one.liquid_fraction - 0.5) ** 3
         points = [replace(p, delta_mu_eV=p.delta_mu_eV + skew) for p in one.points]
         off.append(replace(one, points=points))
-    assert liquidus(off, 0.5).reason_kinds[0] == "uneven_states"
+    assert fit_liquidus(off, 0.5).reason_kinds[0] == "uneven_states"
 
 
 def test_composition_matters():

@@ -17,7 +17,7 @@ from quorum_md.pinning import forecast
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.ipi_with_lammps import choose_engine
 from quorum_md.pinning.jobs import ROW, Stage, read_job
-from quorum_md.pinning.prepare import describe, make_ready
+from quorum_md.pinning.prepare import describe, prepare_input
 from quorum_md.units import PLUMED_EV_KJ_MOL
 
 SWITCH = "SWITCH={CUBIC D_0=0.409 D_MAX=0.511}"
@@ -49,7 +49,7 @@ def write_input(folder, text=PUBLISHED):
 def test_only_what_is_needed_runs(tmp_path):
     write_input(tmp_path)
     with pytest.warns(QuorumWarning, match="plumed.dat, line 12: RESTRAINT is replaced"):
-        ready = make_ready(read(tmp_path, order_parameter=ORDER))
+        ready = prepare_input(read(tmp_path, order_parameter=ORDER))
     assert (ready.variable.value, ready.variable.backend) == ("cv.mean", "native")
     text = describe(ready)
     assert "the wall on diff (plumed.dat, line 11) acts above 0.1" in text
@@ -79,7 +79,7 @@ def test_an_error_names_the_line_of_the_user(old, new, said, tmp_path, monkeypat
     monkeypatch.delenv("PLUMED_KERNEL", raising=False)
     path = write_input(tmp_path, PUBLISHED.replace(old, new))
     with pytest.raises(QuorumError, match=f"{re.escape(str(path))}, {said}"):
-        make_ready(read(tmp_path, order_parameter=ORDER))
+        prepare_input(read(tmp_path, order_parameter=ORDER))
 
 
 @pytest.mark.plumed
@@ -165,10 +165,10 @@ def test_a_published_input_from_the_command_to_the_analysis(tmp_path, monkeypatc
 def test_a_folder_of_an_earlier_release_keeps_all_its_variables(tmp_path):
     write_input(tmp_path, f"v: VOLUME\ncv: FCCUBIC SPECIES=@mdatoms {SWITCH} ALPHA=27 MEAN")
     file = read(tmp_path, order_parameter=ORDER | {"value": "cv.mean"})
-    assert "VOLUME" not in make_ready(file).variable.biased(1.0, 0.5)
+    assert "VOLUME" not in prepare_input(file).variable.biased(1.0, 0.5)
     (file.folder / "solid-0090.0K").mkdir(parents=True)
     (file.folder / "solid-0090.0K" / "job.json").write_text("{}")
-    assert "VOLUME" in make_ready(file).variable.biased(1.0, 0.5)
+    assert "VOLUME" in prepare_input(file).variable.biased(1.0, 0.5)
 
 
 # --- Before the pinned run ------------------------------------------------------------------------
@@ -182,7 +182,7 @@ def make_bulk(model=MODEL, n=400):
 
 
 def list_warnings(file, jobs, center=500.0):
-    return [*forecast.list_warnings(make_ready(file).variable, jobs, KAPPA_EV, center)]
+    return [*forecast.list_warnings(prepare_input(file).variable, jobs, KAPPA_EV, center)]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from pin_tools import read
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.cells import nearest_distance
 from quorum_md.order_parameters.pinned import density_of
-from quorum_md.pinning.crystal import build_box, scaled, with_composition
+from quorum_md.pinning.crystal import build_box, scaled, set_composition
 
 # crystal, elements, plane, nearest distance and number of nearest neighbours, layer distance in Å
 HCP_C = 3.2 * np.sqrt(8 / 3)
@@ -119,7 +119,7 @@ def test_composition(tmp_path):
     for fraction in (0.0, 0.5, 1.0):
         atoms = box.atoms.copy()
         upper = slice(box.n_held, None)
-        with_composition(atoms, upper, "Si", fraction, ["Si", "Ge"], seed=3)
+        set_composition(atoms, upper, "Si", fraction, ["Si", "Ge"], seed=3)
         now = np.array(atoms.symbols) == "Si"
         assert (now[: box.n_held] == silicon[: box.n_held]).all()
         assert now[upper].mean() == pytest.approx(fraction, abs=0.5 / (n - box.n_held))
@@ -156,10 +156,10 @@ def test_the_rest_of_a_melt(tmp_path):
     """Elements of the crystal, not all that the potential knows."""
     atoms = build_box(read(tmp_path, box={"repeats": [3, 3, 3]})).atoms
     atoms.symbols[::2] = "Xe"
-    with_composition(atoms, slice(None), "Ar", 0.25, ["Ar", "Kr", "Xe"], seed=1)
+    set_composition(atoms, slice(None), "Ar", 0.25, ["Ar", "Kr", "Xe"], seed=1)
     assert atoms.symbols.formula.count() == {"Ar": 27, "Xe": 81}
     atoms.symbols[:] = "Ar"  # a crystal that has no others: the first of them
-    with_composition(atoms, slice(None), "Ar", 0.25, ["Ar", "Kr", "Xe"], seed=1)
+    set_composition(atoms, slice(None), "Ar", 0.25, ["Ar", "Kr", "Xe"], seed=1)
     assert atoms.symbols.formula.count() == {"Ar": 27, "Kr": 81}
 
 

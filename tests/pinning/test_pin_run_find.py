@@ -7,7 +7,7 @@ import pytest
 from pin_tools import read
 from quorum_md.errors import QuorumError
 from quorum_md.pinning import workflow
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 
 
 class World:
@@ -43,7 +43,7 @@ def found(tmp_path, monkeypatch, said):
                 return max(near - most_K, min(near + most_K, melting_K))
 
         monkeypatch.setattr("quorum_md.pinning.report.analyse", lambda _: Report())
-        one = workflow.Workflow(make_ready(file), World())
+        one = workflow.Workflow(prepare_input(file), World())
         monkeypatch.setattr(one, "run_job", lambda job: done.append(job.name) or True)
         monkeypatch.setattr(one, "_choose", lambda _, starts: [])
         assert one.run() == 0
@@ -89,7 +89,7 @@ def test_within_the_tolerance(found):
 def workflow_of(folder, world=None, **tables):
     file = read(folder, **tables)
     file.folder.mkdir(exist_ok=True)
-    one = workflow.Workflow(make_ready(file), world or World())
+    one = workflow.Workflow(prepare_input(file), world or World())
     return one
 
 

@@ -10,7 +10,7 @@ from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.order_parameters.pinned import named
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import Planned, planned_jobs
-from quorum_md.pinning.prepare import cost, make_ready, stages
+from quorum_md.pinning.prepare import cost, prepare_input, stages
 
 WRONG = [
     ({"crystal": {"structur": "fcc"}}, r'\[crystal\]: structur: .*did you mean "structure"'),
@@ -104,7 +104,7 @@ def test_the_same_input_as_people_type_it(tables, tmp_path):
 @pytest.mark.parametrize(("tables", "said"), WRONG, ids=lambda one: str(one)[:40])
 def test_wrong_inputs(tables, said, tmp_path):
     with pytest.raises(QuorumError, match=said) as error:
-        make_ready(read(tmp_path, **tables))
+        prepare_input(read(tmp_path, **tables))
     assert "\n" not in str(error.value) and not (tmp_path / "pin").exists()
 
 
@@ -125,7 +125,7 @@ def test_wrong_scripts(text, said, tmp_path):
     (tmp_path / "in.lj").write_text(text)
     (tmp_path / "more.inc").write_text("# nothing\nrun 0\n")
     with pytest.raises(QuorumError, match=said):
-        make_ready(file)
+        prepare_input(file)
 
 
 def test_a_wrong_unit_of_length_is_refused(tmp_path):
@@ -134,7 +134,7 @@ def test_a_wrong_unit_of_length_is_refused(tmp_path):
     good = PLUMED.replace("1-500", "1-384")
     (tmp_path / "plumed.dat").write_text(good)
     order = {"plumed": "plumed.dat", "value": "cv.mean"}
-    ready = make_ready(read(tmp_path, order_parameter=order))
+    ready = prepare_input(read(tmp_path, order_parameter=order))
     assert ready.values[0] > 0.5 and ready.values[1] < 0.3
     for text in (
         good.replace("D_0=4.0860 D_MAX=5.1075", "D_0=0.4086 D_MAX=0.51075"),  # of nm, read as Å
@@ -142,7 +142,7 @@ def test_a_wrong_unit_of_length_is_refused(tmp_path):
     ):
         (tmp_path / "plumed.dat").write_text(text)
         with pytest.raises(QuorumError, match="LENGTH|half the distance of an atom|cutoffs"):
-            make_ready(read(tmp_path, order_parameter=order))
+            prepare_input(read(tmp_path, order_parameter=order))
 
 
 @pytest.mark.parametrize(("factor", "said"), [(0.6, "1.[46]"), (1.5, "0.[67]"), (1.05, "")])
@@ -158,9 +158,9 @@ def test_cutoffs_of_another_crystal(tmp_path, factor, said):
         if said:  # an error where the phases cannot be told apart
             words = f"another crystal: with all lengths times {said} crystal"
             with pytest.raises((QuorumError, QuorumWarning), match=words):
-                make_ready(file)
+                prepare_input(file)
         else:
-            make_ready(file)
+            prepare_input(file)
 
 
 @pytest.mark.parametrize(
@@ -176,7 +176,7 @@ def test_the_right_first_shell_is_no_other_crystal(tmp_path, structure, lattice_
     order = {"plumed": "plumed.dat", "value": "cv.mean"}
     with warnings.catch_warnings():
         warnings.simplefilter("error", QuorumWarning)
-        make_ready(read(tmp_path, crystal=crystal, order_parameter=order))
+        prepare_input(read(tmp_path, crystal=crystal, order_parameter=order))
 
 
 def test_all_atoms_of_an_element_or_none(tmp_path):
@@ -185,7 +185,7 @@ def test_all_atoms_of_an_element_or_none(tmp_path):
     path, order = tmp_path / "plumed.dat", {"plumed": "plumed.dat", "value": "cv.mean"}
     path.write_text(PLUMED.replace("1-500", "1-100"))
     with pytest.raises(QuorumError, match=r"counts 100 of 144 Ar, .* write SPECIES=1-144, or"):
-        make_ready(read(tmp_path, order_parameter=order, box={"repeats": [3, 3, 4]}))
+        prepare_input(read(tmp_path, order_parameter=order, box={"repeats": [3, 3, 4]}))
     salt = {"structure": "rocksalt", "formula": "ArKr", "lattice_A": 7.7}
     file = read(
         tmp_path, crystal=salt, order_parameter=order, box={"repeats": [2, 2, 3]},
@@ -194,7 +194,7 @@ def test_all_atoms_of_an_element_or_none(tmp_path):
     symbols = build_box(file).atoms.symbols
     argon = ",".join(str(k + 1) for k, one in enumerate(symbols) if one == "Ar")
     path.write_text(PLUMED.replace("1-500", argon).replace("4.0860", "6").replace("5.1075", "7"))
-    make_ready(file)
+    prepare_input(file)
 
 
 def test_values_of_plumed_inputs(tmp_path):
@@ -236,7 +236,7 @@ def test_without_the_plugin(tmp_path, monkeypatch):
     write_run(tmp_path)
     (tmp_path / "plumed.dat").write_text(PLUMED.replace("1-500", "1-384"))
     order = {"plumed": "plumed.dat", "value": "cv.mean"}
-    ready = make_ready(read(tmp_path, order_parameter=order))
+    ready = prepare_input(read(tmp_path, order_parameter=order))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     monkeypatch.delenv("LAMMPS_PLUGIN_PATH", raising=False)  # an earlier run may have set it
     with pytest.raises(QuorumError, match="is not built; run `quorum lammps build`"):
@@ -259,7 +259,7 @@ def test_jobs_and_stages(tmp_path):
         "pinned-0090.0K-0", "pinned-0090.0K-1", "pinned-0090.0K-0-kappa2x",
     ]  # fmt: skip
     assert len(pinned) == 6
-    ready = make_ready(file)
+    ready = prepare_input(file)
     for job in (Planned("solid", 90.0), Planned("liquid", 90.0), pinned[0]):
         plan = stages(ready, job, 0.1, 5.0)
         assert all(one.steps % 10 == 0 and one.steps > 0 for one in plan)

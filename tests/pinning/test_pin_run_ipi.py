@@ -7,7 +7,7 @@ from lammps_tools import ODD_NAME
 from pin_tools import EPSILON_EV, SIGMA_A, pin, read, write_run
 from quorum_md.errors import QuorumWarning
 from quorum_md.pinning.jobs import read_job
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 
 NAMES = ("solid-0100.0K", "liquid-0100.0K", "pinned-0100.0K-0")
 
@@ -60,5 +60,5 @@ def test_a_script_that_is_not_used_does_not_hide_another_model(tmp_path):
     for content in (b"first", b"second"):
         (tmp_path / "ar.pt").write_bytes(content)
         with pytest.warns(QuorumWarning, match="script: is not used"):
-            digests.append(make_ready(read(tmp_path, potential=potential)).fixed)
+            digests.append(prepare_input(read(tmp_path, potential=potential)).fixed)
     assert digests[0] != digests[1]

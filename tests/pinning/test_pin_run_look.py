@@ -7,7 +7,7 @@ import pytest
 from pin_tools import LJ, PLUMED, read
 from quorum_md.errors import QuorumError
 from quorum_md.pinning.jobs import Checkpoint, JobFolder, Planned
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 from quorum_md.pinning.unchanged import warn_of_changes
 from quorum_md.pinning.workflow import Workflow
 
@@ -25,7 +25,7 @@ def workflow_of(folder, script=None, **tables):
     file = read(folder, **{"box": {"repeats": [3, 3, 4]}} | tables)
     if script:
         (folder / "in.lj").write_text(script)
-    return Workflow(make_ready(file), OneRank())
+    return Workflow(prepare_input(file), OneRank())
 
 
 def left(tasks, status="done", steps=100, rows=10):

@@ -10,7 +10,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.pinning import prepare
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import Planned
-from quorum_md.pinning.prepare import check_variable, choose_kappa, make_ready, stages
+from quorum_md.pinning.prepare import check_variable, choose_kappa, prepare_input, stages
 from quorum_md.units import thermal_energy_eV
 
 
@@ -45,7 +45,7 @@ def test_fccubic_of_a_crystal_turned_by_its_interface(interface, tmp_path):
             f"SWITCH={{CUBIC D_0=4.09 D_MAX=5.11}} ALPHA=27 {more}\n"
         )
         tables = {"crystal": {"interface": interface}, "order_parameter": {"plumed": "cv.dat"}}
-        ready = make_ready(read(tmp_path, **tables))
+        ready = prepare_input(read(tmp_path, **tables))
         return ready.values[0] / len(ready.box.atoms)
 
     straight = counted("100")
@@ -58,7 +58,7 @@ def test_fccubic_of_a_crystal_turned_by_its_interface(interface, tmp_path):
 
 def test_a_melt_with_crystal_left_in_it(tmp_path, monkeypatch):
     """Its Q is far from the crystal's, but too large for a melt, whatever the size of the box."""
-    ready = make_ready(read(tmp_path))
+    ready = prepare_input(read(tmp_path))
     (melt, *_) = stages(ready, Planned("liquid", 90.0))
     assert melt.name == "melt" and melt.order == 4.0
     monkeypatch.setattr(prepare, "_q_and_std", lambda job: job.level)

@@ -21,7 +21,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.phases.sampling.potential import read_potential
 from quorum_md.phases.search.search import read_system
 from quorum_md.pinning.input import read_pin
-from quorum_md.pinning.prepare import make_ready
+from quorum_md.pinning.prepare import prepare_input
 
 RECORDED = Path(__file__).resolve().parent / "identities"
 LJ = "pair_style lj/cut 6\npair_coeff * * 0.3 2.4\npair_modify shift yes\n"
@@ -187,7 +187,7 @@ def write_inputs():
 def identity_of(name):
     """The identity of a run of `pin`, or that of each phase of `phases`, as JSON has it."""
     if name.startswith("pin_"):
-        return json.loads(json.dumps(make_ready(read_pin(f"{name}.toml")).fixed))
+        return json.loads(json.dumps(prepare_input(read_pin(f"{name}.toml")).fixed))
     system = read_system(f"{name}.toml")
     return {x.name: system.fixed(read_potential(system.file), x) for x in system.phases}
 

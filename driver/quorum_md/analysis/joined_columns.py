@@ -14,7 +14,7 @@ from ..base.join import Rows
 from ..base.tables import Column
 from ..errors import QuorumError
 from ..observables import RECIPES
-from ..runs.colvar import last_rows
+from ..runs.colvar import read_latest_rows
 from ..runs.join import add_column
 from ..runs.other_files import join_column
 from ..runs.read import kind_of
@@ -66,7 +66,7 @@ def _locate(run: Run, file: str, is_one_of_several: bool) -> Path:
 
 def _has_variable(path: Path, name: str) -> bool:
     with suppress(QuorumError):
-        return last_rows(path)[0].has(name)
+        return read_latest_rows(path)[0].has(name)
     return False
 
 

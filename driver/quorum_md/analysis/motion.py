@@ -17,7 +17,7 @@ from ..observables.unit_cell import flips
 from ..runs.conditions import Trait, vapour
 from ..runs.relaxation import FEWEST_ROWS, Motion, motion_of, typical_motions
 from ..runs.run import REPLICA, Run
-from ..runs.swaps import UNCOUNTED, Turnover, find_rarest, of_median_row, rank_turnover
+from ..runs.swaps import UNCOUNTED, Turnover, find_rarest, rank_turnover, take_median_replica
 from ..structures.density_waves import has_bragg_peaks
 from ..structures.frames import Frames, join
 from ..units import EV_DA
@@ -148,7 +148,7 @@ def _with_paths(run: Run, path_of: Callable[[int], _Path]) -> Run:
     paths = {k: path_of(k) for k in np.unique(run.replicas)}
     if relaxation.lacks_counts and any(len(path.steps) > 1 for path in paths.values()):
         # changes in a part of the run are a lower bound
-        rarest = of_median_row(
+        rarest = take_median_replica(
             run.replicas,
             lambda k: paths[k].turnover(run.swapping) if paths[k].steps else UNCOUNTED,
             rank_turnover,
@@ -161,7 +161,7 @@ def _with_paths(run: Run, path_of: Callable[[int], _Path]) -> Run:
     return replace(run, relaxation=relaxation)
 
 
-class Survey(Watched):
+class MotionTracker(Watched):
     """A trajectory that follows the atoms over the averaged steps of a run, while it is read."""
 
     def __init__(self, trajectory: Trajectory, run: Run, for_lattice: bool = False) -> None:

@@ -16,7 +16,7 @@ from ..runs.relaxation import Relaxation
 from ..runs.run import Run
 from ..structures.beside import find_writing_logs
 from ..structures.scan import frame_format, scan
-from .motion import Survey
+from .motion import MotionTracker
 from .same_run import check_same_run
 from .trajectories import needs_positions, open_files
 
@@ -84,7 +84,9 @@ def _follow(run: Run, paths: list[str], elements: list[str] | None) -> Relaxatio
     assert run.relaxation
     if not frame_format(paths[0]):
         return run.relaxation
-    survey = Survey(open_files(run, [Trajectory(x, elements=elements) for x in paths])[0], run)
+    survey = MotionTracker(
+        open_files(run, [Trajectory(x, elements=elements) for x in paths])[0], run
+    )
     (volumes,) = compute_many(["volume"], [survey])
     check_same_run(run, survey, volumes, may_evaluate=False)
     found = survey.informed(run.n_beads).relaxation or run.relaxation

@@ -54,7 +54,7 @@ from ..structures.trajectory import join_files
 from ..units import EV_DA
 from .control_variates import ControlVariates
 from .lattice_members import LatticeMembers
-from .motion import Survey, along_replicas
+from .motion import MotionTracker, along_replicas
 from .objects import NamedFunction
 from .same_run import check_same_run
 
@@ -189,7 +189,7 @@ class TrajectoryObservables:
                 requests.append(Source(function(of), quantity, crystal))
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
-            watched = Survey(files[0], run, for_lattice=has_order)
+            watched = MotionTracker(files[0], run, for_lattice=has_order)
             requests += ["volume"] if has_volume else []
             dynamics = None  # steps from --stride are checked by the end of the whole file
             if run.first_step is not None and files[0].every is None:

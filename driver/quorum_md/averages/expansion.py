@@ -74,7 +74,7 @@ class MemberAverages:
     heaviest: Array = field(default_factory=lambda: np.empty((2, 2, 0)))
 
 
-def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
+def sum_over_blocks(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
     """Sum an observable and its products with the members' energies over blocks of frames.
 
     Args:
@@ -123,7 +123,7 @@ def estimate(
     for start in range(0, n_components, size):
         own = values[..., start : start + size]
         both = np.concatenate(np.broadcast_arrays(own, own[:, -1:]), -1) if about_mean else own
-        moments = condense(both, run, direct=method == "direct")
+        moments = sum_over_blocks(both, run, direct=method == "direct")
         part = evaluate(
             moments, method=method, order=order, about_mean=about_mean, own_runs=run.own_runs
         )
@@ -162,7 +162,7 @@ def evaluate(
     about_mean: bool = False,
     own_runs: tuple[int, ...] = (),
 ) -> MemberAverages:
-    """Compute the averages under all members, with their errors, from the sums of `condense`.
+    """Compute the averages under all members, with their errors, from `sum_over_blocks`.
 
     Args:
         method: "cumulant" or "direct".
@@ -259,7 +259,7 @@ def evaluate(
 
 
 def memory(moments: Moments) -> dict[str, float]:
-    """Measure the autocorrelation of an observable that is one number, from `condense`'s sums.
+    """Measure the autocorrelation of an observable that is one number, from its block sums.
 
     Returns:
         "inefficiency", the frames per independent frame, and "relaxations", the number of slow
@@ -313,7 +313,7 @@ def relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
     plain = ensemble(np.zeros((run.n_frames, 1)), run.kT_eV, "mean", even)
     size = _CHUNK // MAX_BLOCKS
     errors = [
-        _error_of_reference(condense(values[:, part], plain, direct=False))
+        _error_of_reference(sum_over_blocks(values[:, part], plain, direct=False))
         for part in chunks(values.shape[1], size)
     ]
     uncertainty = sum(x.error_variance.sum() for x in errors)

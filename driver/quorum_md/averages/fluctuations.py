@@ -24,11 +24,11 @@ from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
     Overlap,
-    condense,
     evaluate,
     memory,
     overlap,
     relaxations_of_runs,
+    sum_over_blocks,
 )
 from .reweighting import Reweighted, by_method, summarise
 from .tails import allow_for_missed_tails
@@ -204,7 +204,7 @@ def response_and_noise(
     noises: dict[str, Array] = {}  # by method
     # products have half the memory of their variables, but no more independent frames
     variables = response.variables.mean(axis=1).T
-    memories = [memory(condense(x[:, None], run, direct=False)) for x in variables]
+    memories = [memory(sum_over_blocks(x[:, None], run, direct=False)) for x in variables]
     inefficiency = max(x["inefficiency"] for x in memories)
     relaxations = min(x["relaxations"] for x in memories)
     relaxations = min(relaxations, *(relaxations_of_runs(x[:, None], run) for x in variables))
@@ -247,7 +247,7 @@ def _averages(
             "curvature": linearised.curvature[:, components],
             "third_order": linearised.third[:, components],
         }
-        sums = condense(values, run, direct=method == "direct")
+        sums = sum_over_blocks(values, run, direct=method == "direct")
         parts.append(evaluate(sums, method=method, order=order, **own, own_runs=run.own_runs))
         least += [_least_squared_error(series, run, overlaps) for series in values[:, -1].T]
     names = [array.name for array in fields(MemberAverages)]

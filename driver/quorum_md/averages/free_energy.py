@@ -22,7 +22,7 @@ from ..errors import QuorumError
 from ..migrations.moved_modules import find_moved_name
 from .distance import FEWEST_ATOMS, compute_distances, judge_distances
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble
-from .expansion import condense, overlap, spread, squared_errors
+from .expansion import overlap, spread, squared_errors, sum_over_blocks
 from .members import are_linear
 from .moments import Sums
 from .origin import Origin, check_same_committee, joined_origin
@@ -226,7 +226,7 @@ def free_energies(
     order = 2 if run.is_linear else order  # the same values; their second cumulant is no doubt
     no_observable = np.zeros((run.n_frames, 1))
     overlaps = overlap(run)
-    moments = condense(no_observable, run, direct=method == "direct")
+    moments = sum_over_blocks(no_observable, run, direct=method == "direct")
     total, n_frames = moments.total, moments.n_frames
     variance = total.h[0, 2] / total.w[0]
     mean_e = total.e[0] / total.w[0]

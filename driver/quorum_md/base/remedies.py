@@ -1,7 +1,8 @@
 """Advice whose words depend on the command: an option, a key of a run file, or an argument.
 
-Code that several commands share puts a `Remedy` into its message. The command says by `worded` how
-its user applies that remedy. Without a command, the words are those for a program in Python.
+Code that several commands share puts a `Remedy` into its message. The command says by
+`override_advice` how its user applies that remedy. Without a command, the words are those for a
+program in Python.
 """
 
 from collections.abc import Iterator, Mapping
@@ -42,7 +43,7 @@ IN_THE_FILE = dict.fromkeys(
 
 
 @contextmanager
-def worded(words: Mapping[Remedy, str]) -> Iterator[None]:
+def override_advice(words: Mapping[Remedy, str]) -> Iterator[None]:
     """Give some remedies these words, in all messages that are made within the block."""
     token = _WORDS.set({**_WORDS.get(), **words})
     try:

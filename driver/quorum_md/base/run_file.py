@@ -25,7 +25,7 @@ from .spellings import (
     name_of,
 )
 from .text import read_text
-from .values import check_commas, meant, unit_of
+from .values import check_commas, match_name, unit_of
 
 T = TypeVar("T")
 _OF_LEARN = "average", "structure"  # tables that only a learn.toml has beside [dft]
@@ -115,8 +115,8 @@ def _check_lists(path: str, text: str, kind: type) -> None:
     for part in _PARTS.finditer(text):
         if part["key"]:
             key = part["key"].strip("\"'")
-        elif part["numbers"] and not meant(key, others):
-            unit = "K" if meant(key, ["temperatures_K"]) else unit_of(key)
+        elif part["numbers"] and not match_name(key, others):
+            unit = "K" if match_name(key, ["temperatures_K"]) else unit_of(key)
             try:
                 check_commas(re.sub("#.*", "", part["numbers"]), unit)
             except QuorumError as error:
@@ -141,7 +141,7 @@ def read(path: str) -> tuple[str, dict[str, Any]]:
 def has_teacher(path: str) -> bool:
     """True for a phases.toml with [dft]. Unlike a learn.toml, it asks for no [average]."""
     content = read(path)[1]
-    return bool(meant("dft", content)) and not any(meant(x, content) for x in _OF_LEARN)
+    return bool(match_name("dft", content)) and not any(match_name(x, content) for x in _OF_LEARN)
 
 
 def read_gpu_use(path: str) -> GpuUse:
@@ -155,7 +155,7 @@ def read_gpu_use(path: str) -> GpuUse:
             text += "\n" + lines.read(_MOST_SCRIPT_LETTERS).partition("\0")[0]
     code = re.sub("#.*", "", text)
     # "cuda:0" in a script is the usual word for any GPU
-    is_numbered = any(meant("device", {key: x}) and ":" in str(x) for key, x in values)
+    is_numbered = any(match_name("device", {key: x}) and ":" in str(x) for key, x in values)
     sizes = [x for key, x in values if key.startswith("ranks_per") and isinstance(x, int)]
     return GpuUse(
         is_asked=bool(re.search(r"\b(cuda|gpu)\b|[\"']-k(okkos)?[\"']", code)),
@@ -167,29 +167,29 @@ def read_gpu_use(path: str) -> GpuUse:
 def has_only_model(path: str) -> bool:
     """True if the table [potential] of a run file has a model, and no script."""
     content = read(path)[1]
-    table = content.get(meant("potential", content) or "")
+    table = content.get(match_name("potential", content) or "")
     if not isinstance(table, dict):
         return False
-    model, script = (table.get(meant(key, table) or "") for key in ("model", "script"))
+    model, script = (table.get(match_name(key, table) or "") for key in ("model", "script"))
     return bool(model) and not script
 
 
 def command_of(path: str) -> str:
     """The command of a run file, by its tables; "" if it has none of them."""
     content = read(path)[1]
-    run = content.get(meant("run", content) or "")
-    if isinstance(run, dict) and meant("production_steps", run):
+    run = content.get(match_name("run", content) or "")
+    if isinstance(run, dict) and match_name("production_steps", run):
         return "pin"
     of_pin = "liquid", "box", "order_parameter", "pin"
     if has_teacher(path):
         return "phases"
-    if not meant("dft", content) and (
-        any(meant(table, content) for table in of_pin) or Path(path).stem == "pin"
+    if not match_name("dft", content) and (
+        any(match_name(table, content) for table in of_pin) or Path(path).stem == "pin"
     ):
         return "pin"
     tables = {"dft": "learn", "exchange": "remd", "crystal": "pin", "phases": "phases"}
     tables["search"] = "phases"
-    return next((command for table, command in tables.items() if meant(table, content)), "")
+    return next((command for table, command in tables.items() if match_name(table, content)), "")
 
 
 def read_file(path: str, kind: type[T]) -> InputFile[T]:

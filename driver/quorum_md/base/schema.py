@@ -15,7 +15,7 @@ import pydantic
 from ..errors import QuorumError
 from .reasons import Problem, problem_in
 from .spellings import keys_of_tables, kind_of_named_tables, named_tables, no_such_key
-from .values import convert, meant, unit_of
+from .values import convert, match_name, unit_of
 
 MISSING_TABLE = "this table is missing; add it"
 
@@ -62,7 +62,7 @@ def _try_building(kind: type, content: Mapping[str, Any]) -> tuple[Any, list[Mis
 
 def _remove_key(table: Any, location: tuple[str, ...]) -> bool:
     """Remove the key at a location in nested tables, and return whether it was there."""
-    if not isinstance(table, dict) or (written := meant(location[0], table)) is None:
+    if not isinstance(table, dict) or (written := match_name(location[0], table)) is None:
         return False
     if location[1:]:
         return _remove_key(table[written], location[1:])
@@ -108,7 +108,7 @@ def _correct_keys(known: list[str], table: Any) -> Any:
         return table
     corrected = {}
     for written, value in table.items():
-        key = meant(written, known) or written
+        key = match_name(written, known) or written
         if key in corrected:
             raise QuorumError(Problem(f"{key} is there twice", "remove one", written))
         corrected[key] = value
@@ -139,7 +139,7 @@ def _locate(content: Any, location: tuple[Any, ...]) -> list[int]:
     if not location or not isinstance(content, Mapping):
         return []
     for place, (written, value) in enumerate(content.items()):
-        if meant(written, location[:1]):
+        if match_name(written, location[:1]):
             return [place, *_locate(value, location[1:])]
     return [len(content)]
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, cast, get_args, get_origin, get_type_hints
 
 from ..errors import QuorumError
 from .checks import nearest
-from .values import meant
+from .values import match_name
 
 Key = tuple[str, str]  # a table and a key in it; the key "" stands for the whole table
 Tables = dict[str, dict[str, Any]]
@@ -22,7 +22,7 @@ _MISSPELT = 0.85  # likeness to a key of its own table from which a key is taken
 
 def no_such_key(written: str, known: Collection[str], tables: Mapping[str, Iterable[str]]) -> str:
     """The complaint about a key that is not `known`, with those `tables` that have it, if any."""
-    homes = " or ".join(f"[{table}]" for table, keys in tables.items() if meant(written, keys))
+    homes = " or ".join(f"[{table}]" for table, keys in tables.items() if match_name(written, keys))
     if homes and not get_close_matches(written, known, 1, _MISSPELT):
         return f"there is no such key here; move it to {homes}"
     return f"there is no such key; {nearest(written, known)}"
@@ -87,7 +87,7 @@ class Layout:
         """Put the keys of the table `title` into their places; raises `QuorumError` for others."""
         for written, value in content.items():
             where = f"{self.path}: {title}: {written}"
-            if (key := meant(written, places)) is None:
+            if (key := match_name(written, places)) is None:
                 raise QuorumError(f"{where}: {no_such_key(written, places, self.current_tables())}")
             table, own = places[key]
             if own in self.tables.setdefault(table, {}):
@@ -108,7 +108,7 @@ class Layout:
 
     def crystals_among(self, phases: Tables, most: int, melt: Key) -> Tables:
         """The crystals of [phases], one to `most`. The formula of a melt is put at `melt`."""
-        crystals = {name: x for name, x in phases.items() if not meant("melt", x)}
+        crystals = {name: x for name, x in phases.items() if not match_name("melt", x)}
         if not 1 <= len(crystals) <= most:
             raise QuorumError(
                 f"{self.path}: [phases]: got {len(crystals)} crystals, expected "
@@ -142,7 +142,7 @@ def layout_of(path: str, kind: Any, content: Mapping[str, Any]) -> Layout:
     layout.names = {own: (f"[{table}]", key) for (table, key), own in moved.items()}
     known = [*(table for table, _ in moved), *(x.name for x in fields(kind))]
     for written, keys in content.items():
-        if (table := meant(written, known)) is None:
+        if (table := match_name(written, known)) is None:
             current = layout.current_tables()
             raise QuorumError(f"{path}: {written}: {no_such_key(written, current, current)}")
         if table == "phases":

@@ -87,15 +87,15 @@ def path(text: str) -> str:
     return re.sub(r"^~[^/\s]*|(?<=\s)~[^/\s]*(?=/)", home, filled)
 
 
-def meant(word: str, known: Iterable[str]) -> str | None:
+def match_name(word: str, known: Iterable[str]) -> str | None:
     """The known name that equals `word` but for case, hyphens and underscores; else None."""
     names = {re.sub(r"[-_\s]", "", name).lower(): name for name in known}
     return word if word in names.values() else names.get(re.sub(r"[-_\s]", "", word).lower())
 
 
 def either(known: Iterable[str]) -> Callable[[str], str]:
-    """A converter for `Annotated` that corrects the spelling of a known word; see `meant`."""
-    return lambda word: meant(word, known) or word
+    """A converter for `Annotated` that corrects the spelling of a known word; see `match_name`."""
+    return lambda word: match_name(word, known) or word
 
 
 Element = Annotated[str, symbol]

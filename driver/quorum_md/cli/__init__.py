@@ -25,7 +25,7 @@ from ..base.checks import nearest
 from ..base.crashes import allow_restart
 from ..base.mpi import limit_threads
 from ..base.outputs import ReportFile, check_outputs
-from ..base.remedies import worded
+from ..base.remedies import override_advice
 from ..base.text import PLAIN
 from ..errors import QuorumError, QuorumWarning, as_sentence, show_warnings_plainly
 from ..figures import check_figure_path, style
@@ -203,7 +203,7 @@ def run(command: str, args: argparse.Namespace) -> int:
     name = command.replace("-", "_")
     shared = (module for module, commands in _MODULES.items() if command in commands)
     module = importlib.import_module(f".{next(shared, name)}", __name__)
-    with look, worded(remedies_of(args)):
+    with look, override_advice(remedies_of(args)):
         return getattr(module, f"run_{name}")(args) or 0
 
 

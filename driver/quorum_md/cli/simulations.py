@@ -183,7 +183,7 @@ def run_pin(args: argparse.Namespace) -> int:
     from ..pinning import analyse
     from ..pinning.as_phases import find_crystal
     from ..pinning.input import read_pin
-    from ..pinning.prepare import cost, describe, list_jobs, make_ready
+    from ..pinning.prepare import cost, describe, list_jobs, prepare_input
     from ..pinning.report import draw, lines, numbers
     from ..pinning.unchanged import check_folder, warn_of_changes
 
@@ -214,7 +214,7 @@ def run_pin(args: argparse.Namespace) -> int:
                 text = list_jobs(file)
             else:
                 with tempfile.TemporaryDirectory(prefix="quorum-") as scratch:  # it writes nothing
-                    ready = make_ready(with_crystal(file, Path(scratch)), Path(scratch))
+                    ready = prepare_input(with_crystal(file, Path(scratch)), Path(scratch))
                     if args.check:
                         check_folder(ready)
                     text = describe(ready) + (cost(ready, world) if world else "")

@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import Any
 
 from ..base.elements import symbol, symbols
-from ..base.values import convert, meant, path
+from ..base.values import convert, match_name, path
 from ..errors import QuorumError
 
 # --------------------------------------------------------------------------------------------------
@@ -72,7 +72,7 @@ def _observable(text: str) -> str:
         return text
     from ..observables import RECIPES
 
-    return f"{meant(name, RECIPES) or name}:{options}"
+    return f"{match_name(name, RECIPES) or name}:{options}"
 
 
 def _discarded(text: str) -> str:

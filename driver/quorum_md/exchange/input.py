@@ -394,7 +394,8 @@ def script_identity(file: RemdFile) -> dict[str, str]:
     They must not change when a run is continued.
     """
     script = StateScript(file)
-    definition = f"{scripts.law_of(script.lines)}\n{sorted(file.settings.lammps.variables.items())}"
+    dynamics = scripts.join_dynamics_commands(script.lines)
+    definition = f"{dynamics}\n{sorted(file.settings.lammps.variables.items())}"
     commands = [
         replace(line, text=text)
         for line in script.lines

@@ -32,7 +32,7 @@ from ..base.tables import Column, PathLike, Table
 from ..errors import QuorumError
 from ..runs.bias_actions import add_biases
 from ..runs.columns import ColumnRoles
-from ..runs.departures import Departure, of_looks, up_to
+from ..runs.departures import Departure, merge_warnings, up_to
 from ..runs.proposals import ACCEPTED
 from ..runs.records import (
     LOG,
@@ -373,7 +373,7 @@ def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Dep
     """
     try:
         with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
-            return of_looks(lines, header.steps)
+            return merge_warnings(lines, header.steps)
     except OSError:  # the logs were removed
         return ()
 

@@ -44,7 +44,7 @@ from . import patches
 from .client import OTHER_MODEL
 from .client_models import OtherModelError
 from .input import from_words
-from .lookout import Lookout, spare_members
+from .lookout import Lookout, skip_unused_members
 from .model import LARGEST_BOHR, IpiModel, Reply
 
 if not hasattr(softexit, "lock"):  # older versions end with exit code 0 after an error
@@ -165,7 +165,7 @@ class PathDriver(Dummy_driver):
             if simulation is not None and simulation not in _JOINED:
                 _JOINED.add(simulation)
                 Lookout(simulation, _fail)
-                spare_members(simulation)
+                skip_unused_members(simulation)
 
 
 # --- Clients on sockets ---------------------------------------------------------------------------

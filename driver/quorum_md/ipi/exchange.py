@@ -30,7 +30,7 @@ from ..averages.ladders import SCHEMES, Exchange, Mixing, statistics_table
 from ..base.checks import at_least, expect, one_of
 from ..base.files import write_atomically
 from ..base.reasons import Reason
-from ..base.values import either, meant
+from ..base.values import either, match_name
 from ..errors import QuorumError, warn
 from ..runs.ipi.files import MOVING_CELL
 from ..units import BOHR_A, DALTON_ELECTRON_MASSES
@@ -59,7 +59,7 @@ def describe_system(label: str, system: Any) -> LoadedSystem:
     swaps = [
         Swaps(
             ~np.isin(np.arange(len(names)), patches.fixed_atoms(motion)),
-            tuple(meant(str(x), {*names.tolist()}) or str(x) for x in motion.names),
+            tuple(match_name(str(x), {*names.tolist()}) or str(x) for x in motion.names),
         )
         for motion in patches.motions(system.motion, "AtomSwap")
         if motion.nxc > 0
@@ -113,7 +113,7 @@ def barostat(system: Any) -> Any:
     return next((motion.barostat for motion in dynamics if motion.enstype in ("npt", "nst")), None)
 
 
-def move_pistons(moves: Iterable[tuple[Any, Any]]) -> None:
+def transfer_piston_momenta(moves: Iterable[tuple[Any, Any]]) -> None:
     """Transfer the momentum of the barostat for each pair (receiving system, source system).
 
     A momentum that stayed with its state would damp the cells, and couple the replicas.
@@ -275,7 +275,7 @@ def check_exchange(
         warn(f"{path}: [remd] is done by i-PI's own code, not by quorum-md: {why}")
     else:
         _check_layout(path, systems)
-    is_checked = has_met_condition(_stored or {})
+    is_checked = were_replicas_compared(_stored or {})
     for reason in compare_systems(systems, is_checked):
         if _stored is None or is_checked:
             raise QuorumError(f"{path}: [remd] {reason}")
@@ -285,7 +285,7 @@ def check_exchange(
     return not why
 
 
-def has_met_condition(stored: Mapping[str, Any]) -> bool:
+def were_replicas_compared(stored: Mapping[str, Any]) -> bool:
     """Return whether a checkpoint's state records that its replicas passed `compare_systems`."""
     exchange = stored.get(ExchangeRun.name)
     return isinstance(exchange, dict) and exchange.get("format") == CHECKED_FORMAT
@@ -505,7 +505,7 @@ class ExchangeRun:
             )
             for k, s in systems.items()
         }
-        move_pistons((system, self._systems[source[k]]) for k, system in systems.items())
+        transfer_piston_momenta((system, self._systems[source[k]]) for k, system in systems.items())
         for k, system in systems.items():
             _, forces, (cell, positions, momenta, masses) = before[source[k]]
             system.cell.h[:] = cell

@@ -107,7 +107,7 @@ class Lookout:
                 output.out.flush()
 
 
-def spare_members(simulation: Any) -> None:
+def skip_unused_members(simulation: Any) -> None:
     """Let the models in i-PI's process compute members only for steps at which extras are written.
 
     Nothing changes unless all systems run dynamics, because only dynamics is sure to evaluate the

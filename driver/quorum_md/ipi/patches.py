@@ -335,7 +335,7 @@ def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
     simulation.run_step = step_and_call
 
 
-def spare_threads(simulation: Any) -> None:
+def use_main_thread(simulation: Any) -> None:
     """Run a single system in the main thread.
 
     By default i-PI hands every step to another thread. That only serves several systems, and
@@ -447,7 +447,7 @@ def load_to_step(text: str, restart: str) -> Any:
     for field in simulation.fflist.values():
         field.bind(simulation.output_maker)
         field.start()
-    spare_threads(simulation)
+    use_main_thread(simulation)
     simulation.outputs = []
     simulation.chk = outputs.CheckpointOutput(restart, 1, True, 0)
     simulation.chk.bind(simulation)

@@ -44,10 +44,10 @@ from .exchange import (
     ExchangeRun,
     check_exchange,
     compare_systems,
-    has_met_condition,
+    were_replicas_compared,
 )
 from .input import copy_options, from_words, read_input, read_options, read_state, state_line
-from .lookout import Lookout, spare_members
+from .lookout import Lookout, skip_unused_members
 from .model import NEAREST, IpiBias, IpiModel, Models, Reply, contacts, wrong_unit
 from .quantities import (
     KELVIN,
@@ -320,7 +320,9 @@ class SamplingRun:
         """
         stored = self._stored
         self._clients.listen(simulation, partial(end_i_pi, status="restartable"))
-        if patches.motions(simulation.smotion, "ReplicaExchange") and not has_met_condition(stored):
+        if patches.motions(simulation.smotion, "ReplicaExchange") and not were_replicas_compared(
+            stored
+        ):
             self.doubts = compare_systems(patches.label(simulation.syslist))
         seed = stored.get("seed", patches.seed_of(simulation))
         atoms = [system.beads.natoms for system in simulation.syslist]
@@ -430,16 +432,16 @@ def run_ipi(
         release()
         raise
     sampling.after_binding(simulation)
-    patches.spare_threads(simulation)
+    patches.use_main_thread(simulation)
     for field in simulation.fflist.values():
         driver = patches.driver_of(field)
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
     Clients.lookout = Lookout(simulation, end_i_pi)
-    spare_members(simulation)
+    skip_unused_members(simulation)
     record_displacements(simulation)
     simulation.outputs.append(HeatCheck(path, simulation))
-    room = SpareRoom(simulation)
+    room = DiskReserve(simulation)
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally
     softexit.hard_exit = True
     threading.excepthook = end_with_thread
@@ -555,7 +557,7 @@ class HeatCheck:
                     )
 
 
-class SpareRoom:
+class DiskReserve:
     """Reserve for a full disk, so that a run can still end with a valid RESTART.
 
     It keeps disk space for one more RESTART, and the lengths that the output files had at the last

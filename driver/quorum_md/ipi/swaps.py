@@ -22,7 +22,7 @@ from ipi.utils.messages import info
 from ipi.utils.units import Constants
 
 from ..base.checks import at_least, expect, one_of
-from ..base.values import FilePath, either, meant
+from ..base.values import FilePath, either, match_name
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
@@ -308,7 +308,7 @@ class SwapChain:
         # Labels of atoms need not be chemical symbols, and are numbered from 1. Atoms that do not
         # take part, or are in <fixatoms> of the motion, have the number 0.
         known = set(map(str, system.beads.names))
-        self.names = list(dict.fromkeys(meant(str(x), known) or str(x) for x in motion.names))
+        self.names = list(dict.fromkeys(match_name(str(x), known) or str(x) for x in motion.names))
         numbers = {name: number for number, name in enumerate(self.names, start=1)}
         self.kinds = np.array([numbers.get(str(name), 0) for name in system.beads.names])
         self.kinds[patches.fixed_atoms(motion)] = 0

@@ -142,12 +142,12 @@ def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -
             links[names.index(elements[t]), names.index(nearest[t])] = 1
     # only a cycle in this graph is a mix-up of the order
     links = np.linalg.matrix_power(links, len(names))
-    meant = [
+    intended = [
         by_mass if links[names.index(by_mass), names.index(named)] else named
         for named, by_mass in zip(elements, nearest, strict=True)
     ]
-    if meant != list(elements):
+    if intended != list(elements):
         raise QuorumError(
             f"{where}: the atom types are called {' '.join(elements)}, but have the masses of "
-            f"{' '.join(meant)}; correct the order of the elements, or the masses"
+            f"{' '.join(intended)}; correct the order of the elements, or the masses"
         )

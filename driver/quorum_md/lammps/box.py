@@ -377,7 +377,7 @@ def include_script(potential: ForceField, log: Path) -> list[str]:
     return [f"include {scripts.path_word(script)}"]
 
 
-def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
+def describe_missing_minimum(atoms: Atoms, pressure_GPa: float) -> str:
     """Return the error message for a structure without an enthalpy minimum at this pressure."""
     return (
         f"has no volume of lowest enthalpy at {pressure_GPa:g} GPa near "

@@ -15,7 +15,7 @@ from ..errors import QuorumError
 from ..runs.departures import outside_data
 from ..units import LAMMPS_UNITS
 from .collapse import HALT, CollapseError, CollapseGuard
-from .plugin import announce, renew
+from .plugin import export_plugin_path, renew
 from .potential import ForceField
 from .process import ServedRun, can_serve, first_error, is_from_outside, start, steps_in, watch
 from .scripts import path_word
@@ -51,7 +51,7 @@ def _run_in_process(comm: Any, folder: Path, script: Path, log: Path, output: Pa
     """
     from lammps import lammps
 
-    announce()
+    export_plugin_path()
     words = ["-log", str(log), "-screen", str(output), "-nocite"]
     with contextlib.chdir(folder), contextlib.closing(lammps(comm=comm, cmdargs=words)) as instance:
         try:

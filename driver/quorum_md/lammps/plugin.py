@@ -139,7 +139,7 @@ def is_built() -> bool:
     return usable_folder() is not None
 
 
-def announce() -> None:
+def export_plugin_path() -> None:
     """Add the folder of the plugin to LAMMPS_PLUGIN_PATH.
 
     Only pip's LAMMPS asks for the folder by itself, and only at its import, which may precede the

@@ -295,7 +295,9 @@ class ForceField:
 
         Comments, white space and output commands are ignored. Output folders store the hash.
         """
-        law = scripts.law_of(x for x in self.source or self.lines if x.words[0] not in without)
+        law = scripts.join_dynamics_commands(
+            x for x in self.source or self.lines if x.words[0] not in without
+        )
         facts = law, sorted(self.files.values()), self.table.units, self.table.elements
         return fingerprint((facts, self.table.model) if self.scorer else facts, 16)
 

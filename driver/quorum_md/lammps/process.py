@@ -20,7 +20,7 @@ from ..base.files import CONTINUE, writing
 from ..base.launch import start_ranks
 from ..base.programs import ProcessGroup, environment
 from ..errors import progress
-from .plugin import announce, has_wheel
+from .plugin import export_plugin_path, has_wheel
 
 # --------------------------------------------------------------------------------------------------
 # Short runs of LAMMPS reuse server processes, as starting one takes as long as such a run.
@@ -46,7 +46,7 @@ class ServedRun:
         `log` becomes LAMMPS's log file. The file `output` is emptied, and receives what LAMMPS
         prints.
         """
-        announce()
+        export_plugin_path()
         with writing(output, CONTINUE):
             output.write_bytes(b"")
         self._code: int | None = None
@@ -136,7 +136,7 @@ def start(
         ranks: Number of MPI ranks.
         variables: Further environment variables.
     """
-    announce()
+    export_plugin_path()
     with writing(folder / output, CONTINUE), open(folder / output, "wb") as file:
         return start_ranks(words, ranks, variables, cwd=folder, stdout=file, stderr=file)
 

@@ -28,7 +28,7 @@ from ..base.reasons import Problem
 from ..errors import ModelLostError, QuorumError
 from ..units import LAMMPS_UNITS
 from .members import Commands, Members, Part, list_parts
-from .plugin import PLUGIN, announce, is_only_rank, renew, usable_folder
+from .plugin import PLUGIN, export_plugin_path, is_only_rank, renew, usable_folder
 from .scripts import names_plugin, path_word, read_for_lammps, read_text, variable_text
 
 # columns of `Configuration.rows`; optional properties of atoms begin at MORE
@@ -494,7 +494,7 @@ class Replica:
         """Start an empty LAMMPS instance with `variables` and `log`, closing any earlier one."""
         from lammps import lammps
 
-        announce()
+        export_plugin_path()
         self.close()
         self.failed = False
         words = ["-log", "none", "-screen", "none", "-nocite"]

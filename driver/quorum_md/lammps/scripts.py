@@ -276,7 +276,7 @@ def find(place: Place, word: str) -> Path | None:
     return next((path for path in paths if path.is_file()), None)
 
 
-def law_of(lines: Iterable[Line]) -> str:
+def join_dynamics_commands(lines: Iterable[Line]) -> str:
     """Return the commands that affect the dynamics as one text, to compare or to hash.
 
     It has one command per line, with single spaces. Commands of output and of performance

@@ -274,7 +274,9 @@ def _dispersions(
     spins, is_at_rest = relaxed(mean, along_easy_axis(mean, signs))
     waves = SpinWaves(mean, spins, g_factor)
     of_mean, gain_eV = waves.energies_eV(waves_per_A), spiral_gain_eV(mean, signs, spins)
-    doubts = verdict.of_mean(waves.unstable_wave(), is_at_rest, gain_eV, waves.tolerance_eV)
+    doubts = verdict.check_mean_stability(
+        waves.unstable_wave(), is_at_rest, gain_eV, waves.tolerance_eV
+    )
     if cell.n_members == 1:
         return spins, np.array([of_mean, of_mean]), doubts
     energies, unstable = [], []

@@ -11,7 +11,7 @@ _MOST_CANTING_DEGREES = 30.0
 _RELAX = "let Spirit find the order (--spirit)"
 
 
-def of_mean(
+def check_mean_stability(
     unstable_per_A: Array | None, is_at_rest: bool, spiral_gain_eV: float, tolerance_eV: float
 ) -> list[Reason]:
     """Reasons if the order is no minimum of the mean's energy, or only a local one."""

@@ -31,7 +31,7 @@ from ..base.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
 from ..base.join import Rows, join_rows
 from ..base.reasons import Problem
 from ..base.tables import PathLike, in_order
-from ..base.values import convert, meant, path, unit_of
+from ..base.values import convert, match_name, path, unit_of
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import Trajectory
@@ -260,12 +260,12 @@ def _option_of(name: str, written: str, value: Any) -> str | None:
     The unit may be left out of the name if the value has one, or if it is Å.
     """
     options = list_options(name)
-    if known := meant(written, options):
+    if known := match_name(written, options):
         return known
     for option in options:
         unit = unit_of(option)
         clear = unit == "A" or (isinstance(value, str) and value[-1:].isalpha())
-        if unit and clear and meant(written, [option.removesuffix(f"_{unit}")]):
+        if unit and clear and match_name(written, [option.removesuffix(f"_{unit}")]):
             return option
     return None
 

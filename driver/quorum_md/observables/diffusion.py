@@ -22,7 +22,7 @@ from ..base.checks import at_least, expect
 from ..base.reasons import Kind, Reason, Sentence
 from ..base.remedies import Remedy
 from ..base.tables import in_order
-from ..base.values import meant
+from ..base.values import match_name
 from ..errors import QuorumError
 from ..neighbours import complete_cells
 from ..structures.frames import Frames, join
@@ -140,7 +140,7 @@ class Followed:
             )
         if element is not None:
             names = np.array(frames.elements)[frames.species[0]]
-            self._chosen = names == meant(element, frames.elements)
+            self._chosen = names == match_name(element, frames.elements)
             if not self._chosen.any():
                 known = ", ".join(np.unique(names))
                 raise QuorumError(f"element: got {element!r}, expected one of {known}")

@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 
 from ..base.arrays import Array
-from ..base.remedies import Remedy, worded
+from ..base.remedies import Remedy, override_advice
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..units import COULOMB_EV_A, EV_DA, thermal_energy_eV
@@ -58,7 +58,7 @@ def spectrum_of(
 
     def finish(series: Series) -> Series:
         series = series if source.finish is None else source.finish(series)
-        with worded({Remedy.RESOLUTION: "state resolution_cm"}):
+        with override_advice({Remedy.RESOLUTION: "state resolution_cm"}):
             power = power_spectrum(series, timestep_fs=timestep_fs, resolution_THz=resolution_THz)
         own_A3 = np.array([volumes_A3[step] for step in series.steps.tolist()])
         segment = np.searchsorted(series.steps, power.steps[0] + power.span)

@@ -11,7 +11,7 @@ import numpy as np
 
 from ..base.arrays import Array, Integers
 from ..base.checks import expect, one_of
-from ..base.values import either, meant
+from ..base.values import either, match_name
 from ..errors import QuorumError
 from ..neighbours import complete_cells, perpendicular_widths
 from ..structures.frames import Frames, check_periodic
@@ -233,7 +233,7 @@ def pairs_of(
     if pair == "all":
         a, b = np.indices((n, n)).reshape(2, -1) if ordered else np.triu_indices(n)
         return a, b, tuple(f"{names[i]}-{names[j]}" for i, j in zip(a, b, strict=True))
-    given = [meant(word, names) for word in re.split(r"\s*[-–−]\s*|\s+", pair.strip())]
+    given = [match_name(word, names) for word in re.split(r"\s*[-–−]\s*|\s+", pair.strip())]
     indices = [names.index(name) for name in given if name]
     if len(indices) != 2 or len(given) != 2:
         raise QuorumError(

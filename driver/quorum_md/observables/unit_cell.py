@@ -17,7 +17,7 @@ from ..base.arrays import Array, Integers
 from ..base.checks import expect
 from ..base.reasons import Kind, Problem, Reason
 from ..base.tables import PathLike
-from ..base.values import meant, path
+from ..base.values import match_name, path
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic, frames_of
 from .frames import Axis, PerFrame
@@ -156,7 +156,7 @@ def _amplitudes(fractions: Array, indices: Integers) -> Any:
 
 def lattice_or_file(text: str) -> str:
     """The name of a lattice in its proper spelling, or the path of a file that exists."""
-    if known := meant(text, LATTICES):
+    if known := match_name(text, LATTICES):
         return known
     if not os.path.isfile(file := path(text)):
         raise QuorumError(

@@ -45,7 +45,7 @@ def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
     results = [
         check_phases(box) or check_shear(box),
         check_variance(box),
-        check_pace(box),
+        check_autocorrelation(box),
         check_window(box),
     ]
     results += [check_stress(box, stress_GPa), check_drift(box), check_length(box)]
@@ -301,7 +301,7 @@ def _time(run: Job, block: int, n_blocks: int) -> str:
     return f"{rows * run.interval_fs / 1000:.3g} ps"
 
 
-def check_pace(box: PinnedRun) -> Refusal | None:
+def check_autocorrelation(box: PinnedRun) -> Refusal | None:
     """Refuse a run in which the autocorrelation time τ of Q collapses.
 
     The interface is then gone, and Q only vibrates.

@@ -21,7 +21,7 @@ from ..base.checks import BOX_ATOMS
 from ..base.files import fingerprint, read_json
 from ..base.reasons import problem_in
 from ..errors import QuorumError
-from ..lammps.box import FilledBox, Frame, include_script, no_volume, trial_log
+from ..lammps.box import FilledBox, Frame, describe_missing_minimum, include_script, trial_log
 from ..lammps.cells import check_melt, correct_former_formula, named_cell, on_grid
 from ..structures.symmetry import freedom_of
 from .input import Crystal, PinFile, read_force_field, unit_of
@@ -47,7 +47,7 @@ def _substitute(file: PinFile, atoms: Atoms) -> None:
         raise file.error("crystal", f"composition: there is no element {error}") from error
 
 
-def with_composition(
+def set_composition(
     atoms: Atoms, which: slice, element: str, fraction: float, elements: Sequence[str], seed: int
 ) -> None:
     """Change the elements of some atoms in place, at random, to reach a composition.
@@ -183,7 +183,7 @@ def with_found_lattice(file: PinFile, box: Box) -> Box:
     atoms, pressure_GPa = box.atoms, file.settings.state.pressure_GPa
     with open_box(file, frame_of(file, atoms)) as filled:
         if not filled.relax_volume(pressure_GPa, is_guess=True):
-            raise file.error("crystal", no_volume(atoms, pressure_GPa))
+            raise file.error("crystal", describe_missing_minimum(atoms, pressure_GPa))
         factor = _EXPANSION * filled.cell_A[0, 0] / atoms.cell[0, 0]
     return replace(box, atoms=scaled(box, factor * atoms.cell.lengths()), cell=factor * box.cell)
 

@@ -27,7 +27,7 @@ from ..lammps.collapse import AGAINST_HOLES, GUARD_STEPS, CollapseError, Collaps
 from ..lammps.replica import TYPE, F, Replica, SystemFacts, X
 from ..lammps.restart_forces import read_forces, write_forces
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
-from ..runs.departures import Departure, of_looks
+from ..runs.departures import Departure, merge_warnings
 from .input import PinFile, read_force_field
 from .jobs import LOG, Stage
 from .probe import find_members
@@ -105,7 +105,7 @@ class LammpsInstance:
         with reading(self.replica.log, CONTINUE), open(self.replica.log, "rb") as log:
             log.seek(self._log_start)
             lines = log.read().decode(errors="replace").splitlines()
-        return [stretch.moved(-self._first_step) for stretch in of_looks(lines)]
+        return [stretch.moved(-self._first_step) for stretch in merge_warnings(lines)]
 
     def close(self) -> None:
         """End the engine; it can be opened again."""
@@ -406,7 +406,7 @@ class IpiEngine:
 
     def departures(self) -> list[Departure]:
         """Return the intervals of this block in which the model warned of extrapolation."""
-        return [*of_looks(self._alarms)]
+        return [*merge_warnings(self._alarms)]
 
     def save(self, path: Path) -> None:
         """Write the positions, cell, momenta and barostat momenta to the state file `path`."""

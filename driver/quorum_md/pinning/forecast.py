@@ -119,7 +119,7 @@ def list_warnings(
     elif fault := _check_window(solid, liquid, fraction, kappa_eV):
         yield f"this run may be refused: {fault.evidence}"
     for phase in (solid, liquid):
-        yield from map(str, phase.run.left_data())
+        yield from map(str, phase.run.list_extrapolations())
     walls = variable.walls
     for wall, column in zip(walls, name_wall_columns(len(walls))[::3], strict=True):
         in_solid, in_liquid = (float(phase.run[column].mean()) for phase in (solid, liquid))

@@ -17,7 +17,8 @@ from ..base.reasons import Kind
 from ..units import BOLTZMANN_EV_K
 from .checks import TOO_SHORT
 from .input import PinInput
-from .melting import Branch, Point, ideal
+from .liquidus import ideal
+from .melting import Branch, Point
 from .plan import MeltPlan, Plan
 from .report import Report, find_next_temperature_K
 

@@ -16,7 +16,7 @@ from ..base.checks import at_least, at_most, duration_s, expect, one_of
 from ..base.elements import ISOTOPES_DA, counts_of, formula
 from ..base.files import read_json
 from ..base.reasons import Problem, problem_in
-from ..base.remedies import Remedy, worded
+from ..base.remedies import Remedy, override_advice
 from ..base.run_file import InputFile, read_file
 from ..base.spellings import Layout, Spellings, Tables
 from ..base.values import Element, FilePath, either
@@ -567,7 +567,7 @@ def _cell_of_file(file: PinFile) -> Atoms:
     """
     crystal = file.settings.crystal
     try:
-        with worded({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):
+        with override_advice({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):
             cell = cells.read_cell(file, crystal.file, bool(crystal.composition))
     except QuorumError as error:
         raise file.error("crystal", problem_in(error)) from error

@@ -26,7 +26,7 @@ from ..base.run_file import from_table
 from ..errors import QuorumError
 from ..lammps.cells import FORMER_ANTIFLUORITE, correct_former_formula
 from ..migrations.pickles import Restorable
-from ..runs.departures import Departure, Outside, of_looks
+from ..runs.departures import Departure, Outside, merge_warnings
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x
 from .plan import MeltPlan, Plan
@@ -207,7 +207,7 @@ class Job(Restorable):
         """Return the time series (n_frames,) of a column of series.dat, such as "q"."""
         return self.columns[column]
 
-    def left_data(self) -> list[Reason]:
+    def list_extrapolations(self) -> list[Reason]:
         """Return the extrapolation warnings of the model that concern the frames of this job."""
         steps = self._interval_steps * (self.start + 1 + np.arange(self.n_frames))
         return Outside.at(self.departures, steps).reasons(self.name)
@@ -361,7 +361,9 @@ def departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
     log = _read_bytes(folder / LOG).decode(errors="replace")
     production = re.split("(?m)^# stage (?!produce)", log)[-1].partition("# stage produce")[2]
     first = re.search(r"(?m)^ *Step .*\n *(\d+)", production)
-    return [x.moved(-int(first[1])) for x in of_looks(production.splitlines())] if first else []
+    return (
+        [x.moved(-int(first[1])) for x in merge_warnings(production.splitlines())] if first else []
+    )
 
 
 def _read_bytes(path: Path) -> bytes:

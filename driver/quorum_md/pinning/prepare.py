@@ -66,7 +66,7 @@ class Ready:
         }
 
 
-def make_ready(file: PinFile, scratch: Path | None = None) -> Ready:
+def prepare_input(file: PinFile, scratch: Path | None = None) -> Ready:
     """Build the box and the order parameter, and run all checks that need no dynamics.
 
     Args:

@@ -32,7 +32,8 @@ from .bulk import SAME, Bulk, bulk, first_fraction, fusion
 from .checks import Refusal, check_bulk
 from .jobs import Job, read_jobs
 from .links import BulkLink
-from .melting import Branch, JudgedRun, Liquidus, Point
+from .liquidus import Liquidus, fit_liquidus
+from .melting import Branch, JudgedRun, Point
 from .plan import Plan
 
 if TYPE_CHECKING:
@@ -223,7 +224,7 @@ def analyse(
         n_members=n_members if n_members > 1 else 0,
         elements=pinned[0].elements,
         solid_fraction=x_s,
-        liquidus=melting.liquidus(branches, x_s, fusions),
+        liquidus=fit_liquidus(branches, x_s, fusions),
         controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
         _alloy=Composition([counts]) if crystal.is_alloy else None,
         n_evaluations=sum(link.n_evaluations for link in links),

@@ -26,7 +26,7 @@ from ..units import thermal_energy_eV
 from . import report as analysis
 from .as_phases import find_crystal
 from .bulk import bulk
-from .crystal import with_composition
+from .crystal import set_composition
 from .first_guess import guess_melting_K
 from .forecast import check_before_pinning, list_warnings
 from .goal import advance
@@ -58,7 +58,7 @@ from .prepare import (
     choose_bias,
     count_most_ranks,
     has_frozen,
-    make_ready,
+    prepare_input,
     stages,
     two_phases,
 )
@@ -143,7 +143,7 @@ class _JobRun:
             atoms, changed = two_phases(box, bulk), slice(box.n_held, None)
         if job.fraction is not None:
             seed, elements = settings.run.seeds[job.number], settings.potential.elements
-            with_composition(atoms, changed, elements[0], job.fraction, elements, seed)
+            set_composition(atoms, changed, elements[0], job.fraction, elements, seed)
         return atoms
 
     def run(self) -> bool:
@@ -300,7 +300,7 @@ class Workflow(Groups):
         """Divide the ranks into groups for the jobs; raise `QuorumError` if the plugin is missing.
 
         Args:
-            ready: the checked pin.toml, from `make_ready`.
+            ready: the checked pin.toml, from `prepare_input`.
             world: the MPI communicator of all ranks.
             began: the start of the batch job by `time.monotonic`, for the time limit; None is now.
         """
@@ -636,9 +636,9 @@ def run_file(
         except OutOfTime:
             return STOPPED
         # the first rank goes ahead, as it may write the files of the order parameter
-        ready = [make_ready(file)] if world.rank == 0 else []
+        ready = [prepare_input(file)] if world.rank == 0 else []
         wait_for_all(world)
-        workflow = Workflow(ready[0] if ready else make_ready(file), world, began)
+        workflow = Workflow(ready[0] if ready else prepare_input(file), world, began)
         if world.rank == 0:
             probed = check_folder(workflow.ready)
             probed.write(file.folder)

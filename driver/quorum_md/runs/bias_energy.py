@@ -90,7 +90,7 @@ def paired(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     return run.part(frames).with_note(note), stated
 
 
-def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
+def take_off_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
     """Subtract a bias from the energies that contain it, and drop it from `Run.biases`.
 
     The bias stays in `Run.biases` if `stated` may be only a part of it. No weights are set here.
@@ -150,7 +150,7 @@ def find_summed(run: Run, name: str) -> list[Bias]:
 def _remove_unconfirmed(
     run: Run, stated: StatedBias, sources: list[Bias]
 ) -> tuple[Run, StatedBias]:
-    """Remove a bias whose energy equals no bias column of the run, and return as `taken_off` does.
+    """Remove a bias whose energy equals no bias column of the run; return as `take_off_bias`.
 
     If the run's potential energy contradicts the stated bias, the run gets a doubt. If that energy
     contains a late bias that no file has, whatever needs the energy is refused from then on.
@@ -263,7 +263,7 @@ def find_copies(freed: Run, stated: StatedBias) -> tuple[str, ...]:
     """Return the names of the columns that hold the energy of a removed bias, in any unit.
 
     Args:
-        freed: The run after `taken_off`.
+        freed: The run after `take_off_bias`.
         stated: The bias that was removed.
     """
     reports = [_report(freed, bias) for bias in freed.removed_biases]

@@ -36,7 +36,7 @@ _OPES_COMPONENTS = ("zed", "neff", "nker")  # components that only OPES has
 _OTHER_COMPONENTS = (*_OPES_COMPONENTS, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
 
-def last_rows(path: PathLike) -> tuple[Table, str]:
+def read_latest_rows(path: PathLike) -> tuple[Table, str]:
     """Read a COLVAR file, keeping only the later rows where a restart has repeated times.
 
     Returns:
@@ -150,7 +150,7 @@ def stated_bias(
     Returns:
         The run cut down to these frames, and the bias in each of them.
     """
-    table, mixture = last_rows(path)
+    table, mixture = read_latest_rows(path)
     is_late = _is_late(run, table, timestep_fs / unit_fs) and run.table.has(ENSEMBLE_BIAS)
     if is_late:
         frames, rows = common_rows(table, run.steps + 1, timestep_fs, unit_fs)

@@ -12,7 +12,7 @@ from functools import cached_property
 import numpy as np
 
 from ..averages import ensemble
-from ..averages.expansion import condense, squared_errors
+from ..averages.expansion import squared_errors, sum_over_blocks
 from ..averages.fluctuations import values_of_one
 from ..averages.moments import Sums
 from ..averages.positions import MEAN, Variant
@@ -207,7 +207,7 @@ class PooledCurve:
         """
         n_frames = len(influences)
         run = ensemble.ensemble(np.zeros((n_frames, 1)), self.frames.kT_eV, "mean", self.pool)
-        moments = condense(influences, run, direct=False)
+        moments = sum_over_blocks(influences, run, direct=False)
 
         def influence(sums: Sums, length: int) -> tuple[Array, ...]:
             """Return the contribution to the noise of each block of `length` frames."""

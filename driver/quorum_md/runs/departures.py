@@ -131,7 +131,7 @@ def of_lammps_run(lines: Iterable[str], last_step: int) -> tuple[Departure, ...]
     return tuple(replace(x, end_step=min(x.end_step, max(x.step, last_step) + 1)) for x in found)
 
 
-def of_looks(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...]:
+def merge_warnings(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...]:
     """Merge the warnings of periodic checks into intervals of extrapolation.
 
     Each warning covers the next `n_steps` steps. A line with an earlier step shows a restart, which
@@ -187,7 +187,7 @@ def of_ipi_properties(path: PathLike, step_column: int | None) -> tuple[Departur
                 # a row follows the comment of its step
                 while lines and lines[-1][0] > float(line.split()[step_column]):
                     lines.pop()
-    return of_looks(line for _, line in lines)
+    return merge_warnings(line for _, line in lines)
 
 
 def up_to(departures: Iterable[Departure], step: int) -> tuple[Departure, ...]:

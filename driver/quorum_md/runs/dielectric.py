@@ -20,7 +20,7 @@ from ..base.arrays import Array, Integers
 from ..base.electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
 from ..base.reasons import Kind, Reason, doubted
 from ..base.tables import Column, Table, check_finite
-from ..base.values import meant
+from ..base.values import match_name
 from ..errors import QuorumError
 from ..units import COULOMB_EV_A
 
@@ -47,10 +47,10 @@ def sources_in(name: str) -> dict[str, str]:
     crystal = ""
     for part in re.split(r",(?!\s*unit\s*=)(?=\s*\w+\s*=)", text):
         key, source = part.split("=", 1) if re.match(r"\s*\w+\s*=", part) else (DIPOLE, part)
-        if meant(key.strip(), ["crystal"]) and source.strip() and not crystal:
+        if match_name(key.strip(), ["crystal"]) and source.strip() and not crystal:
             crystal = _CRYSTAL + source.strip()
             continue
-        quantity = meant(key.strip().replace("polariz", "polaris"), UNITS)
+        quantity = match_name(key.strip().replace("polariz", "polaris"), UNITS)
         if quantity is None or quantity in sources:
             raise QuorumError(
                 f"{word}: got {part!r}, expected one dipole, and polarisability=… or crystal=FILE"

@@ -17,7 +17,7 @@ from ..base.arrays import Array
 from ..base.checks import nearest
 from ..base.reasons import Kind, Problem, Reason, doubted, overruled
 from ..base.tables import Table, check_finite, fluctuates
-from ..base.values import meant
+from ..base.values import match_name
 from ..errors import QuorumError
 from ..units import BAR_GPA, ipi_unit
 from .conditions import Trait
@@ -539,6 +539,6 @@ def fluctuation_named(name: str) -> Fluctuation | None:
             Problem(f"got {option!r} in {name!r}, expected {word} alone", subject="observable")
         )
     option = option.removeprefix("symmetry=")
-    if (symmetry := meant(option, fluctuations.SYMMETRIES)) is None:
+    if (symmetry := match_name(option, fluctuations.SYMMETRIES)) is None:
         raise QuorumError(f'{word}: got "{option}"; {nearest(option, fluctuations.SYMMETRIES)}')
     return fluctuation._replace(symmetry=symmetry)

@@ -58,7 +58,7 @@ _SINGLE_PRECISION = 3e-7  # relative error of an energy
 _NEGLIGIBLE = 1e-3  # rounding over the change of a member's deviation from frame to frame
 
 
-def restore_mark(energies_eV: Array, last_digit_eV: float) -> Array:
+def restore_linear_relation(energies_eV: Array, last_digit_eV: float) -> Array:
     """Restore the linear relation that identifies linear members, where rounding has blurred it.
 
     Args:

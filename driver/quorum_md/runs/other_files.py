@@ -113,7 +113,7 @@ def _read_colvar(run: Run, path: Path, column: str, given_fs: float | None) -> t
     Raises:
         QuorumError: the file mixes runs or does not fit this one, or the time step is not known.
     """
-    table, mixture = colvar.last_rows(path)
+    table, mixture = colvar.read_latest_rows(path)
     if mixture:
         raise QuorumError(mixture)
     timestep_fs = given_fs or colvar.own_timestep_fs(run)

@@ -21,7 +21,7 @@ from ..errors import QuorumError
 from ..units import BAR_GPA, EV_A3_BAR, thermal_energy_eV
 from .bias_actions import judge_changes
 from .bias_changes import doubt_of_change
-from .bias_energy import StatedBias, find_copies, paired, taken_off
+from .bias_energy import StatedBias, find_copies, paired, take_off_bias
 from .conditions import Trait
 from .overlaps import Group, OverlapGraph, state_in_words, state_of
 from .relaxation import Relaxation, of_pool, of_states
@@ -57,7 +57,7 @@ def remove_bias(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
             check_finite(name, run.steps, energy_eV, "a bias")
     run, stated = paired(run, stated)
     bias_eV = stated.weighting_eV
-    freed, stated = taken_off(run, stated)
+    freed, stated = take_off_bias(run, stated)
     freed = judge_changes(freed, run.biases, stated.labels, stated.normalised)
     freed = replace(freed, bias_columns=find_copies(freed, stated))
     weights = ensemble.bias_weights(bias_eV, kT_eV=run.kT_eV)

@@ -22,7 +22,7 @@ from ..base.arrays import Array, Integers
 from ..base.elements import atomic_number
 from ..base.reasons import Kind, Reason, doubted
 from ..migrations.pickles import Restorable
-from .swaps import Turnover, of_median_row, rank_turnover
+from .swaps import Turnover, rank_turnover, take_median_replica
 
 # Least numbers of independent frames
 _MIN_FRAMES_OF_SOLID = 15.0  # in the slowest column of a solid, which mostly oscillates
@@ -106,7 +106,7 @@ def typical_motions(
         least = min((x.moved for x in motions if x.state == "creeps"), default=math.inf)
         return least, bool(motions) and all(x.state != "unknown" for x in motions)
 
-    return of_median_row(replicas, along, rank)
+    return take_median_replica(replicas, along, rank)
 
 
 def independent_frames(slow: Array, fast: Array) -> Array:
@@ -300,7 +300,7 @@ def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
     parts = sorted(parts, key=lambda part: (part.n_steps, part.independent))
     rows = np.cumsum([part.n_rows for part in parts])
     typical = parts[np.searchsorted(rows, rows[-1] / 2)]
-    rarest = of_median_row(
+    rarest = take_median_replica(
         np.repeat(np.arange(len(parts)), [part.n_rows for part in parts]),
         lambda k: parts[k].rarest,
         rank_turnover,

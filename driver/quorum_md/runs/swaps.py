@@ -64,7 +64,7 @@ class SwapHistory(Restorable):
             sums = self.per_atom[is_during & (self.replicas == replica)].sum(axis=0)
             return min(map(Turnover, sums.tolist(), self.elements))
 
-        return of_median_row(replicas, along, rank_turnover)
+        return take_median_replica(replicas, along, rank_turnover)
 
 
 def rank_turnover(turnover: Turnover) -> float:
@@ -72,7 +72,9 @@ def rank_turnover(turnover: Turnover) -> float:
     return -1.0 if math.isnan(turnover.per_atom) else turnover.per_atom
 
 
-def of_median_row(replicas: Integers, along: Callable[[int], _T], key: Callable[[_T], Any]) -> _T:
+def take_median_replica(
+    replicas: Integers, along: Callable[[int], _T], key: Callable[[_T], Any]
+) -> _T:
     """Return the median of a property over replicas, each weighted by its number of rows.
 
     Args:

@@ -13,7 +13,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from ..base.arrays import VOIGT
 from ..base.elements import symbols
-from ..base.remedies import IN_THE_FILE, worded
+from ..base.remedies import IN_THE_FILE, override_advice
 from ..base.text import PathLike
 from ..errors import QuorumError, warn
 from ..units import LAMMPS_UNITS
@@ -53,7 +53,7 @@ def _structures(trajectory: Trajectory, index: str) -> list[Atoms]:
 
 def read_without_options(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     """Like `read_frames`, where the user has no options for elements, units or cell."""
-    with worded(IN_THE_FILE):
+    with override_advice(IN_THE_FILE):
         return read_frames(path, index, **stated)
 
 
@@ -61,7 +61,7 @@ def read_as_written(path: PathLike, index: str) -> list[Atoms]:
     """Like `read_without_options`, for a caller that knows what a missing cell means."""
     trajectory = Trajectory(path)
     trajectory.asks_for_cell = False
-    with worded(IN_THE_FILE):
+    with override_advice(IN_THE_FILE):
         return _structures(trajectory, index)
 
 
@@ -77,7 +77,7 @@ def read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
     if not may_mix or not Path(path).is_file() or frame_format(path):
         frames = read_as_written(path, index)
     else:
-        with worded(IN_THE_FILE):
+        with override_advice(IN_THE_FILE):
             frames = _chosen(read_unchecked(path, None, None), index, path)
     for atoms in frames:
         check_sites(atoms, path, may_mix)

@@ -137,8 +137,8 @@ def _of_report(target: Target, file: str) -> Iterator[Target]:
     if not results:
         raise QuorumError(f"--target: {file} has no result that is one number; write the values")
     if target.name:
-        meant = min(results) if len(results) == 1 else name_among(target.name, [*results])
-        results = {target.name: results[meant]} if meant else results
+        intended = min(results) if len(results) == 1 else name_among(target.name, [*results])
+        results = {target.name: results[intended]} if intended else results
     if target.name and target.name not in results:
         raise target.refusal(f"{file} lacks it; {nearest(target.name, results)}")
     kelvin = target.temperature_K

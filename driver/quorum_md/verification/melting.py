@@ -28,7 +28,7 @@ from ..pinning.crystal import build_box
 from ..pinning.input import BoxTable, PinFile, read_pin
 from ..pinning.input import read_force_field as force_field_of
 from ..pinning.jobs import JOB, read_jobs
-from ..pinning.prepare import make_ready
+from ..pinning.prepare import prepare_input
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from .cells import (
     HOT,
@@ -75,7 +75,7 @@ def samples_of(
 ) -> list[Sample]:
     """Frames of a small crystal, whose barostat is "iso", "aniso" or "tri", and of its melt."""
     pressure_GPa, samples = file.settings.state.pressure_GPa, []
-    ready, potential = make_ready(file), force_field_of(file)
+    ready, potential = prepare_input(file), force_field_of(file)
     potential.refuse_driver("a correction by single points")
     state = pressure_GPa, crystal.numbers.tolist()
     facts = potential.fingerprint(), ready.fixed["crystal"], file.settings.run.melt_K, *state

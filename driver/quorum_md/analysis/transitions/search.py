@@ -16,7 +16,7 @@ from ...averages.reweighting import Reweighted
 from ...averages.verdict import DRIFT, INDEPENDENT_DOUBTFUL, Evidence, Order, expansion
 from ...base.arrays import Array
 from ...base.reasons import CURED_BY_LENGTH, Kind, Reason
-from ...base.values import convert, meant
+from ...base.values import convert, match_name
 from ...errors import QuorumError
 from ...runs.curves import PooledCurve
 from ...runs.overlaps import OverlapGraph
@@ -40,7 +40,7 @@ class Feature(NamedTuple):
     @classmethod
     def of(cls, what: str | float) -> Feature:
         """The meaning of --locate."""
-        if kind := meant(str(what), _WORDS):
+        if kind := match_name(str(what), _WORDS):
             return cls(kind)
         try:
             level = convert(float, what)

@@ -12,7 +12,7 @@ from ase.build import make_supercell
 from ...base.elements import has_natural_mass
 from ...base.files import fingerprint
 from ...base.reasons import problem_in
-from ...base.remedies import Remedy, worded
+from ...base.remedies import Remedy, override_advice
 from ...errors import QuorumError
 from ...lammps import cells
 from ...models.dft.inputs import K_POINTS, STATED, bare, stated
@@ -36,7 +36,7 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     try:
         if not name:
             return bare(_named_cell(getattr(file.settings, table), file.settings.structure.formula))
-        with worded({Remedy.MIXED_SITES: "give the alloy as `formula`"}):
+        with override_advice({Remedy.MIXED_SITES: "give the alloy as `formula`"}):
             atoms = cells.read_cell(file, name, is_alloy, frame_of_cells(file))
     except QuorumError as error:
         raise file.error(table, problem_in(error)) from error

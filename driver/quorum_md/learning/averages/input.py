@@ -14,7 +14,7 @@ from ...base.reasons import Problem
 from ...base.remedies import IN_THE_FILE, Remedy
 from ...base.run_file import InputFile, read_file
 from ...base.spellings import Layout, Spellings, Tables
-from ...base.values import FilePath, either, meant
+from ...base.values import FilePath, either, match_name
 from ...errors import QuorumError
 from ...lammps.cells import COMPOUNDS, PHASE_NAME
 from ..common.tables import CommitteeTable, Dft, check_mesh
@@ -221,11 +221,11 @@ def _put_phases(layout: Layout, phases: Tables) -> None:
         x: ("transition", x) for x in ("file", "structure", "lattice_A", "c_A", "k_points")
     }
     of_second["formula"] = "transition", "_of_lattice"
-    held = {name: x.get(meant("hold_shape", x) or "", False) for name, x in crystals.items()}
+    held = {name: x.get(match_name("hold_shape", x) or "", False) for name, x in crystals.items()}
     for (name, keys), table, places in zip(
         crystals.items(), ("structure", "transition"), (of_first, of_second), strict=False
     ):
-        own = {key: x for key, x in keys.items() if not meant(key, ["hold_shape"])}
+        own = {key: x for key, x in keys.items() if not match_name(key, ["hold_shape"])}
         layout.put_phase(name, own, table, places)
     first, *second = crystals
     if second and held[first] != held[second[0]]:

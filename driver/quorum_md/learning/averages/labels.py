@@ -13,14 +13,14 @@ from ase import Atoms
 from ...base.files import sha256_of
 from ...models.dft import inputs
 from ...models.dft.jobs import Job
-from ...models.dft.labeller import NeedsPerson, OutOfTime
+from ...models.dft.labeller import NeedsUser, OutOfTime
 from ..common.label_counts import keep_label_count, read_label_count
 from ..common.labels import LABELS, BaseLabels, is_held_out
 from ..common.tables import make_reference
 from .crystal import as_input, read_cell
 from .input import LearnFile
 
-__all__ = ["K_POINTS", "LABELS", "Labels", "NeedsPerson", "OutOfTime"]
+__all__ = ["K_POINTS", "LABELS", "Labels", "NeedsUser", "OutOfTime"]
 __all__ += ["is_held_out", "run_command", "settings_of"]
 
 K_POINTS = inputs.K_POINTS  # in `info`: (n, 3), in units of the reciprocal vectors

@@ -24,18 +24,18 @@ from numpy.random import Generator
 
 from ...base.files import CONTINUE, lock, writing
 from ...base.progress_log import listening, logger
-from ...base.remedies import worded
+from ...base.remedies import override_advice
 from ...base.run_file import has_teacher
 from ...errors import QuorumError, progress
 from ...models import Potential, load_potential
-from ...models.dft.labeller import NeedsPerson, OutOfTime
+from ...models.dft.labeller import NeedsUser, OutOfTime
 from ...structures.read import read_frames
 from ...structures.write import write_frames
 from ..common.cells import STRAINS
 from ..common.committee import HALTED, MELT, STRAINED_MELT, Conditions
+from ..common.loop import CONVERGED as CONVERGED
 from ..common.loop import LOCK, Loop, end_of, largest_spread_eV, model_of
-from ..common.loop import MET as MET
-from ..common.loop import PERSON as PERSON
+from ..common.loop import NEEDS_USER as NEEDS_USER
 from ..common.tables import naming_teacher
 from ..diagrams.start import run_diagram
 from .goals import Goal, Wanted, goal_of
@@ -47,7 +47,7 @@ from .observable import follows_atoms
 from .plan import Plan, check_programs, describe_alloy, make_plan
 from .state.folder import Folder
 from .state.rounds import Round, Value
-from .state.verified import BEGUN, ENDED, MEASURED, OUTDATED, UNPAID, Record
+from .state.verified import BEGUN, ENDED, MEASURED, OUTDATED, OVER_BUDGET, Record
 from .verifying import measure
 
 WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
@@ -57,7 +57,7 @@ _GAIN = 3.0  # factor by which a verification may be hoped to beat the model err
 _FIRST_EPOCHS = 40  # at most, of a committee that only makes the first structures
 
 
-@worded(REMEDIES)
+@override_advice(REMEDIES)
 def learn(
     path: str, *, executor: Executor | None = None, tell: Callable[[str], None] = print
 ) -> int:
@@ -138,9 +138,9 @@ class AverageLoop(Loop):
         if state.is_done:  # by an earlier check, as the budget lacks a verification
             return []
         if record and (doubts := record.doubts_on_reference):
-            raise NeedsPerson(f"{self.file.folder}: the value is doubtful, as {doubts[0]}")
+            raise NeedsUser(f"{self.file.folder}: the value is doubtful, as {doubts[0]}")
         if state.is_stuck:
-            raise NeedsPerson(self.folder.sentence())
+            raise NeedsUser(self.folder.sentence())
         if state.awaits_budget:
             raise OutOfTime
         is_verified = record is not None and bool(record.corrections)
@@ -328,7 +328,7 @@ class AverageLoop(Loop):
             is_checked = state.is_met and math.isnan(state.rounds[-1].check)
             is_checked &= not any(map(state.is_contradicted, state.rounds))
             n_checked = N_CHECKED if is_checked else 0
-            state.begin_verification(n_done + n_checked + n_needed, UNPAID)
+            state.begin_verification(n_done + n_checked + n_needed, OVER_BUDGET)
 
     def _verify(self, record: Record) -> list[str]:
         """Correct the values of the last round to DFT; returns the lines on it."""
@@ -426,12 +426,12 @@ def deviation(potential: Potential, labelled: Sequence[Atoms]) -> float:
 
 
 def _check_leaving(rounds: Sequence[Round], folder: Path) -> None:
-    """Raise `NeedsPerson` if the runs keep leaving the data or their phase, round after round."""
+    """Raise `NeedsUser` if the runs keep leaving the data or their phase, round after round."""
     for n_rounds, which in ((_MOST_LEFT, all), (2 * _MOST_LEFT, any)):
         left = [[value.is_unknown for value in entry.values] for entry in rounds[-n_rounds:]]
         if len(left) == n_rounds and all(flags and which(flags) for flags in left):
             value = next(value for value in rounds[-1].values[::-1] if value.is_unknown)
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{folder}: at {value.temperature_K:g} K {value.reason_details[0].fact}, and "
                 "the "
                 f"{n_rounds - 1} rounds before had no value either; is this phase stable at that "

@@ -11,15 +11,15 @@ from ...base.checks import duration_words
 from ...base.files import STOPPED
 from ...base.progress_log import logger
 from ...base.reasons import without_advice
-from ...base.remedies import worded
+from ...base.remedies import override_advice
 from ...errors import QuorumError, few
 from ...lammps import plugin
 from ...models.dft.guards import time_calculation
 from ...models.dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
-from ...models.dft.labeller import NeedsPerson
+from ...models.dft.labeller import NeedsUser
 from ...structures.symmetry import symmetry_of
 from ..common.cells import near_structures
-from ..common.loop import MET, PERSON, describe_activity, is_active, model_of
+from ..common.loop import CONVERGED, NEEDS_USER, describe_activity, is_active, model_of
 from .goals import goal_of
 from .input import REMEDIES, LearnFile
 from .loop import N_CHECKED, least_calculations
@@ -37,7 +37,7 @@ def status(file: LearnFile) -> int:
         logger.info("\n".join(rounds.lines(number)))
     next_step = [] if is_active(file.folder) else [folder.sentence()]
     logger.info("\n".join([*describe_alloy(file), *describe_activity(file.folder), *next_step]))
-    return MET if folder.is_done else STOPPED
+    return CONVERGED if folder.is_done else STOPPED
 
 
 def numbers(file: LearnFile) -> dict[str, Any]:
@@ -79,7 +79,7 @@ def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
     return own | {"paired": False, "axes": [], "names": []} | more
 
 
-@worded(REMEDIES)
+@override_advice(REMEDIES)
 def check(file: LearnFile, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
     plan, folder = make_plan(file), Folder(file)
@@ -111,9 +111,9 @@ def check(file: LearnFile, with_dft: bool = False) -> int:
     if with_dft:
         try:
             seconds = _try_dft(folder, plan)
-        except NeedsPerson as error:
+        except NeedsUser as error:
             logger.info(f"needs manual action: {error}")
-            return PERSON
+            return NEEDS_USER
         finally:
             labeller.close()
         times = [
@@ -138,7 +138,7 @@ def check(file: LearnFile, with_dft: bool = False) -> int:
     logger.info(
         f"budget: {n_done} of {dft.calculations} calculations are done, {n_least} more at least"
     )
-    return MET
+    return CONVERGED
 
 
 def _cell(plan: Plan) -> str:

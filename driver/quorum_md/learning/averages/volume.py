@@ -8,7 +8,7 @@ from contextlib import chdir
 from ase import Atoms
 
 from ...models.dft.guards import STRAIN_ALLOWED, check_cutoff, check_same_energy, reject_results
-from ...models.dft.labeller import NeedsPerson
+from ...models.dft.labeller import NeedsUser
 from ...units import EV_A3_GPA
 from ..common.cells import STRAINS, scaled
 from ..common.labels import lowest_enthalpy
@@ -23,7 +23,7 @@ _MOST_SCALED = 5  # times that the crystal is sought at other volumes
 def relaxed(plan: Plan, folder: Folder, crystal: Atoms) -> Plan:
     """The plan at the volume that DFT gives one of its small cells at the pressure of the runs.
 
-    Raises `NeedsPerson`, and rejects the results, if they show that DFT or the cell is wrong.
+    Raises `NeedsUser`, and rejects the results, if they show that DFT or the cell is wrong.
     """
     volume_A3, results = scanned(crystal, folder)
     plan = plan.scaled((volume_A3 / crystal.get_volume()) ** (1 / 3))
@@ -43,7 +43,7 @@ def scanned(crystal: Atoms, folder: Folder) -> tuple[float, list[Atoms]]:
     for _ in range(_MOST_SCALED):
         results = folder.labels.compute_all([scaled(crystal, factor * (1 + x)) for x in STRAINS])
         if len(results) < 3:
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{folder.labels.folder}: {len(results)} of {len(STRAINS)} perfect crystals have "
                 "a result; fix what failed.txt says, remove these folders, and start again"
             )
@@ -63,7 +63,7 @@ def scanned(crystal: Atoms, folder: Folder) -> tuple[float, list[Atoms]]:
 def compare_shapes(cells: Sequence[Atoms], folder: Folder) -> int:
     """Compare the energies of one perfect crystal in the first and the last shape of its cells.
 
-    Returns the number of calculations. Raises `NeedsPerson`, and rejects the results, if they
+    Returns the number of calculations. Raises `NeedsUser`, and rejects the results, if they
     differ by much more than a fit is off.
     """
     frames, formula = folder.labels.frames, cells[0].get_chemical_formula()

@@ -78,7 +78,7 @@ class BaseLabels(ABC):
         """Calculate the structures that are not known yet, several at once; returns the results.
 
         Those beyond the budget, and `extra` calculations, are left out. Raises `OutOfTime` at the
-        time limit, and `NeedsPerson` if too many fail or units cannot be right.
+        time limit, and `NeedsUser` if too many fail or units cannot be right.
         """
         return self._label(structures, extra, 0)
 

@@ -1,4 +1,4 @@
-"""The loop of active learning, as far as it is the same for all that it may be asked for.
+"""Base class of the active-learning loops.
 
 It has the budget, the time limit, the fits and the exit codes. A subclass says what is next.
 """
@@ -28,7 +28,7 @@ from ...base.run_file import InputFile
 from ...errors import QuorumWarning
 from ...lammps import plugin
 from ...models.dft.jobs import find_unfinished
-from ...models.dft.labeller import NeedsPerson, OtherSettings, OutOfTime, Submitted
+from ...models.dft.labeller import NeedsUser, OtherSettings, OutOfTime, Submitted
 from ...models.dft.store import CALCULATIONS
 from ...structures.write import write_frames
 from .labels import LABELS, BaseLabels
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from ...models import Potential
 
 
-MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
+CONVERGED, NEEDS_USER = 0, 4  # exit codes, beside STOPPED for a budget that is spent
 LOCK = ".lock"
 _TRAINING_DATA = "training.extxyz"
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
@@ -86,13 +86,13 @@ class FittingLoop(ABC):
         """Steps until the goal is reached, or no more can be done; returns the exit code."""
         try:
             return self.run_steps()
-        except NeedsPerson as error:
+        except NeedsUser as error:
             self.log(f"needs manual action: {error}")
-            return PERSON
+            return NEEDS_USER
 
     def run_steps(self) -> int:
-        """As `run`, but raises `NeedsPerson`."""
-        code = MET
+        """As `run`, but raises `NeedsUser`."""
+        code = CONVERGED
         try:
             self.take_over()
             if not self.is_done:

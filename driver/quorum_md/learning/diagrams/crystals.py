@@ -13,7 +13,7 @@ from ...base.reasons import Problem
 from ...lammps.cells import LEAST_MOMENT, read_magnetic_cell
 from ...models.dft.guards import check_cutoff, check_same_energy, reject_results
 from ...models.dft.inputs import name_of, with_mesh
-from ...models.dft.labeller import N_ATTEMPTS, NeedsPerson
+from ...models.dft.labeller import N_ATTEMPTS, NeedsUser
 from ...models.dft.reference import Reference, prepare_static
 from ...phases.system.phase import Phase
 from ...phases.system.system import System
@@ -94,7 +94,7 @@ _AROUND_GUESS = range(-10, 7)
 
 
 def static_crystals(system: System, labels: BaseLabels) -> list[Static]:
-    """Each crystal, and both ends of a solution; raises `NeedsPerson` if DFT seems wrong."""
+    """Each crystal, and both ends of a solution; raises `NeedsUser` if DFT seems wrong."""
     return [_static(*crystal, system, labels) for crystal in _list_crystals(system)]
 
 
@@ -131,7 +131,7 @@ def submit_volumes(system: System, labels: BaseLabels) -> None:
 
 
 def check_shapes(system: System, labels: BaseLabels) -> None:
-    """Raise `NeedsPerson` if a crystal has another energy in a cell of twice the length."""
+    """Raise `NeedsUser` if a crystal has another energy in a cell of twice the length."""
     results = labels.compute_all(build_two_shapes(system, labels.labeller.reference))
     if len(results) == 2:
         check_same_energy(results[0], results[1], labels.labeller, "k_length_A")
@@ -198,7 +198,7 @@ def _walk(
     def calculate(steps: Sequence[int]) -> None:
         wanted = [prepare_static(reference, scaled(cell, _STEP**k), cell, name) for k in steps]
         if len(found := labels.compute_all(wanted)) < len(wanted):
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{labels.folder}: a perfect crystal of {name} has no result; fix what failed.txt "
                 "says, remove that folder, and start again"
             )

@@ -20,7 +20,7 @@ from ...diagram.boundaries.hull import measure_above_hull_eV
 from ...models.dft.code import name_method
 from ...models.dft.guards import check_cutoff
 from ...models.dft.inputs import bare, name_of
-from ...models.dft.labeller import N_ATTEMPTS, NeedsPerson, OutOfTime
+from ...models.dft.labeller import N_ATTEMPTS, NeedsUser, OutOfTime
 from ...models.dft.reference import Reference, prepare_static
 from ...models.dft.settings import read_settings
 from ...models.dft.store import NAME, Store
@@ -34,7 +34,7 @@ from ...verification.sample import read_free_energy_eV
 from ..common.cells import USUAL_ATOMS
 from ..common.fitter import Fitter
 from ..common.labels import is_held_out
-from ..common.loop import MET
+from ..common.loop import CONVERGED
 from ..common.phase_cells import Static, n_first_of
 from ..common.short_runs import RoundSize
 from ..common.tables import make_reference
@@ -106,7 +106,7 @@ class ExploredLoop(DiagramLoop):
             logger.info(f"{self.settings.dft.start} {verb}, outside the budget")
         with naming_start(self.file):
             code = self.explorer.run_steps()
-        if code != MET:
+        if code != CONVERGED:
             raise OutOfTime
         self.state.n_atoms = self.settings.dft.atoms or USUAL_ATOMS
         self.state.is_quick = False
@@ -164,13 +164,13 @@ class ExploredLoop(DiagramLoop):
         return prepare_static(self.reference, cell, cell, crystal.name)
 
     def _check_ranking(self, cells: list[Atoms]) -> None:
-        """Raise `NeedsPerson` if the reference puts a crystal near the hull that is no phase."""
+        """Raise `NeedsUser` if the reference puts a crystal near the hull that is no phase."""
         crystals = self._list_ranked()
         results = {x.info[NAME]: x for x in self.labels.compute_all(cells)}
         heights_eV = []
         for crystal, cell in zip(crystals, cells, strict=True):
             if (result := results.get(name_of(cell))) is None:
-                raise NeedsPerson(
+                raise NeedsUser(
                     f"{self.labels.folder / name_of(cell)}: {crystal.name} has no result; fix what "
                     "failed.txt says, remove that folder, and start again"
                 )
@@ -188,7 +188,7 @@ class ExploredLoop(DiagramLoop):
         limit_meV = min(table.above_hull_meV, type(table).above_hull_meV) + 1e-6
         if missed := [x for x, above in pairs if above < limit_meV and x not in self.search.chosen]:
             needed_meV = math.ceil(max(x.above_hull_meV or 0.0 for x in missed))
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{self.file.path}: {self.method} puts {' and '.join(x.name for x in missed)} near "
                 f"the hull, unlike {self.explorer.method}; give above_hull_meV = {needed_meV} in "
                 "[search], or leave_out if you can rule that out"

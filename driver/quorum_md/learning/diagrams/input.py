@@ -14,7 +14,7 @@ from ...base.checks import at_least, at_most, expect
 from ...base.elements import atomic_number
 from ...base.reasons import Problem
 from ...base.run_file import InputFile, read, read_file
-from ...base.values import FilePath, meant
+from ...base.values import FilePath, match_name
 from ...diagram.measurements import MeasuredTable
 from ...errors import QuorumError
 from ...models.compiled import needs_kspace
@@ -134,7 +134,9 @@ def read_diagram(path: str) -> DiagramFile:
     """Read and check a phases.toml with [dft]; raises `QuorumError`."""
     content = read(path)[1]
     for table, key, advice in _OF_OTHER_FILES:
-        if isinstance(keys := content.get(meant(table, content) or ""), dict) and meant(key, keys):
+        if isinstance(keys := content.get(match_name(table, content) or ""), dict) and match_name(
+            key, keys
+        ):
             raise QuorumError(f"{path}: [{table}]: {key}: is not for this run file; {advice}")
     file = read_file(path, DiagramInput)
     settings, advice = file.settings, "leave it out, and use the finished committee for it"

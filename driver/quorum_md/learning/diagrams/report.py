@@ -25,7 +25,7 @@ from ...diagram.output.summary import describe_figure, format_summary
 from ...errors import QuorumError, few
 from ...models.dft.guards import time_calculation
 from ...models.dft.inputs import K_WEIGHTED, refine_mesh
-from ...models.dft.labeller import Labeller, NeedsPerson
+from ...models.dft.labeller import Labeller, NeedsUser
 from ...models.dft.reference import describe_spin
 from ...models.dft.store import Store
 from ...phases.output.alloys import describe_compositions
@@ -43,7 +43,7 @@ from ...verification.phase_cells import small_starts
 from ...verification.reference_terms import write_notes
 from ...verification.transitions import compare_tie_lines
 from ..common.cells import USUAL_ATOMS, arranged, disordered
-from ..common.loop import LOCK, PERSON, describe_activity, is_active, model_of
+from ..common.loop import LOCK, NEEDS_USER, describe_activity, is_active, model_of
 from ..common.tables import describe_coverage, make_reference
 from .crystals import read_file_moments
 from .exploration import ExploredLoop, adopt_folder, describe_adoption, make_loop
@@ -60,7 +60,7 @@ from .words import lines_of
 
 
 def estimate_cost(file: DiagramFile) -> None:
-    """Time a small cell with displaced atoms, and tell the cost of all; raises `NeedsPerson`."""
+    """Time a small cell with displaced atoms, and tell the cost of all; raises `NeedsUser`."""
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     with lock(file.folder / LOCK):
@@ -144,9 +144,9 @@ def check(path: str, with_dft: bool = False) -> int:
     try:
         if with_dft:
             estimate_cost(file)
-    except NeedsPerson as error:
+    except NeedsUser as error:
         logger.info(f"needs manual action: {error}")
-        return PERSON
+        return NEEDS_USER
     return code
 
 

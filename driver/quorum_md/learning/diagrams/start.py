@@ -12,13 +12,13 @@ from ...base.mpi import count_started_ranks
 from ...base.progress_log import logger
 from ...errors import QuorumError, few
 from ...models.dft.code import Code
-from ...models.dft.labeller import NeedsPerson, OutOfTime, Submitted
+from ...models.dft.labeller import NeedsUser, OutOfTime, Submitted
 from ...models.dft.reference import describe_spin
 from ...phases.execution.ranks import describe_idle_cores
 from ...phases.search.by_reference import searched
 from ...phases.system.prototypes import elements_in
 from ..common.fitter import find_start
-from ..common.loop import LOCK, MET, PERSON, end_of
+from ..common.loop import CONVERGED, LOCK, NEEDS_USER, end_of
 from ..common.programs import check_engine_and_folder, check_mpi, has_fix_gjf
 from ..common.tables import make_reference, naming_teacher
 from .crystals import read_file_moments
@@ -82,15 +82,15 @@ def opened_and_run(
     """
     try:
         return run_loop(path, executor, submits_only)
-    except NeedsPerson as error:
+    except NeedsUser as error:
         logger.info(f"needs manual action: {error}")
-        return PERSON, None
+        return NEEDS_USER, None
 
 
 def run_loop(
     path: str, executor: Executor | None, submits_only: bool = False
 ) -> tuple[int, DiagramLoop | None]:
-    """As `opened_and_run`, but raises `NeedsPerson`."""
+    """As `opened_and_run`, but raises `NeedsUser`."""
     file = read_diagram(path)
     if submits_only and not file.settings.dft.command:
         raise QuorumError(
@@ -140,4 +140,4 @@ def run_loop(
         except OutOfTime:
             logger.info(f"stopped in the search for crystals; resume with `quorum phases {path}`")
             return STOPPED, None
-        return (loop.code_of_end if code == MET else code), loop
+        return (loop.code_of_end if code == CONVERGED else code), loop

@@ -178,12 +178,12 @@ _LEAST_COHESION = 0.3  # part of the cohesive energy without which a model boils
 _Model = Callable[[TrainingBatch], tuple[torch.Tensor, ...]]  # gives energies, forces, virials
 
 
-class _Post(NamedTuple):
+class _SyntheticBatch(NamedTuple):
     """A batch of made-up structures, with the errors that their labels may have."""
 
     batch: TrainingBatch
-    doubt_eV: Array  # (B,) of the energies
-    doubt_eV_A: Array  # (N,) of the forces
+    tolerance_eV: Array  # (B,) of the energies
+    tolerance_eV_A: Array  # (N,) of the forces
     before_eV: Array | None  # (B,) energies by the model that a fine-tuning began with
 
 
@@ -217,7 +217,7 @@ class Fence:
         self._n_batches = int(np.clip(n_steps // _TURNS, *_N_BATCHES))
         self._n_species = len(atomic_types)
         self._before: _Model | None = None  # the model that a fine-tuning began with
-        self._posts: dict[int, _Post] = {}
+        self._posts: dict[int, _SyntheticBatch] = {}
         is_free = [is_free_atom(atoms) for atoms in frames]
         _, group, sizes = np.unique(groups, return_inverse=True, return_counts=True)
         chance = np.random.default_rng(seed).exponential(size=len(frames))
@@ -238,7 +238,7 @@ class Fence:
 
     def batch(self, step: int) -> TrainingBatch:
         """The made-up structures of a step of the training."""
-        return self._post(step).batch
+        return self._make_batch(step).batch
 
     def guard(self, model: torch.nn.Module) -> bool:
         """Only keep energies from sinking below both their labels and the fitted model that the
@@ -259,22 +259,22 @@ class Fence:
         self, step: int, energy_eV: Array, forces_eV_A: Array, virial_eV: Array
     ) -> Loss:
         """Return the mean error of predictions for `batch` over their doubt, squared if small."""
-        batch, doubt_eV, doubt_eV_A, before_eV = self._post(step)
+        batch, tolerance_eV, tolerance_eV_A, before_eV = self._make_batch(step)
         label_eV = batch.energy.numpy()
         if before_eV is not None:
             is_free = batch.n_atoms.numpy() == 1
-            lowest_eV = np.minimum(before_eV, label_eV) - doubt_eV
-            highest_eV = np.where(is_free, np.maximum(before_eV, label_eV) + doubt_eV, np.inf)
+            lowest_eV = np.minimum(before_eV, label_eV) - tolerance_eV
+            highest_eV = np.where(is_free, np.maximum(before_eV, label_eV) + tolerance_eV, np.inf)
             value, slope = soften(
-                (energy_eV - energy_eV.clip(lowest_eV, highest_eV))[None], doubt_eV
+                (energy_eV - energy_eV.clip(lowest_eV, highest_eV))[None], tolerance_eV
             )
             return Loss(value, (slope[0], 0 * forces_eV_A, 0 * virial_eV))
-        doubt_eV = np.where(energy_eV > label_eV, _ABOVE * doubt_eV, doubt_eV)
-        of_energy, energy_slope = soften((energy_eV - label_eV)[None], doubt_eV)
-        of_forces, force_slope = soften(forces_eV_A - batch.forces.numpy(), doubt_eV_A)
+        tolerance_eV = np.where(energy_eV > label_eV, _ABOVE * tolerance_eV, tolerance_eV)
+        of_energy, energy_slope = soften((energy_eV - label_eV)[None], tolerance_eV)
+        of_forces, force_slope = soften(forces_eV_A - batch.forces.numpy(), tolerance_eV_A)
         return Loss(of_energy + of_forces, (energy_slope[0], force_slope, 0 * virial_eV))
 
-    def _post(self, step: int) -> _Post:
+    def _make_batch(self, step: int) -> _SyntheticBatch:
         number = step % self._n_batches
         if number not in self._posts:
             rng = np.random.default_rng([self._seed, number])
@@ -284,17 +284,19 @@ class Fence:
             self._posts[number] = self._posted(made)
         return self._posts[number]
 
-    def _posted(self, made: Sequence[TrainingStructure]) -> _Post:
+    def _posted(self, made: Sequence[TrainingStructure]) -> _SyntheticBatch:
         rough = self.rough
         batch = TrainingBatch(made, range(len(made)), np.ones(len(made)), self._cutoff_A)
         bound_eV = batch.sum(torch.as_tensor(rough.bound_eV, dtype=torch.float32)[batch.centers])
         least = _LEAST_DOUBT * float(rough.cohesion_eV.mean())
-        doubt_eV = (least + rough.error_eV) * batch.n_atoms
-        doubt_eV += _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
-        doubt_eV[batch.n_atoms <= 2] *= _SIMPLEST
-        doubt_eV_A = least + rough.error_eV_A + _FORCE_DOUBT * batch.forces.square().mean(0).sqrt()
+        tolerance_eV = (least + rough.error_eV) * batch.n_atoms
+        tolerance_eV += _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
+        tolerance_eV[batch.n_atoms <= 2] *= _SIMPLEST
+        tolerance_eV_A = (
+            least + rough.error_eV_A + _FORCE_DOUBT * batch.forces.square().mean(0).sqrt()
+        )
         before_eV = None if self._before is None else self._before(batch)[0].detach().numpy()
-        return _Post(batch, doubt_eV.numpy(), doubt_eV_A.numpy(), before_eV)
+        return _SyntheticBatch(batch, tolerance_eV.numpy(), tolerance_eV_A.numpy(), before_eV)
 
 
 def soften(errors: Array, doubts: Array) -> tuple[float, Array]:

@@ -48,7 +48,7 @@ def _addresses(tensors: _Tensors) -> tuple[int, ...]:
     return tuple(tensor.data_ptr() for tensor in tensors)
 
 
-class Lesson:
+class TrainingKernel:
     """The kernel's passes over a batch, with `kernel_sizes` and `kernel_weights` of a network."""
 
     def __init__(
@@ -91,13 +91,13 @@ class _Predicted(torch.autograd.Function):
 
     @staticmethod
     def forward(ctx: Any, batch: TrainingBatch, sizes: tuple[int, ...], *given: Any) -> _Tensors:
-        lesson = Lesson(batch, sizes, given)
-        ctx.lesson = lesson
-        return lesson.predict()
+        kernel = TrainingKernel(batch, sizes, given)
+        ctx.kernel = kernel
+        return kernel.predict()
 
     @staticmethod
     def backward(ctx: Any, *given: torch.Tensor) -> tuple[torch.Tensor | None, ...]:
-        return None, None, *ctx.lesson.differentiate(given)
+        return None, None, *ctx.kernel.differentiate(given)
 
 
 def kernel_sizes(net: DensityNet) -> tuple[int, ...]:
@@ -213,15 +213,15 @@ class Step:
         if not batches.has_kernel():
             loss = attach_loss(measure, model(batch))
             return loss.item(), _join(torch.autograd.grad(loss, self._weights))
-        lesson = Lesson(batch, kernel_sizes(model.net), self._weights[:-1])
+        kernel = TrainingKernel(batch, kernel_sizes(model.net), self._weights[:-1])
         shift = model.shift.detach()
-        predictions = lesson.predict()
+        predictions = kernel.predict()
         predictions[0].index_add_(0, batch.owner, shift[batch.centers])
         if model._charges is not None:
             predictions = model._charges(batch, predictions)
         value, slopes = _measure(measure, predictions)
         of_shift = torch.zeros_like(shift).index_add_(0, batch.centers, slopes[0][batch.owner])
-        return value, _join([*lesson.differentiate(slopes), of_shift])
+        return value, _join([*kernel.differentiate(slopes), of_shift])
 
     def combine(
         self, gradients: Sequence[torch.Tensor], factors: Sequence[float]

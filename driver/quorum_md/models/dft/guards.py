@@ -24,7 +24,7 @@ from . import moments, slurm
 from .electrons import read_smearing
 from .inputs import MOMENTS, USED_K_POINTS, stated
 from .jobs import PRINTED
-from .labeller import Labeller, NeedsPerson
+from .labeller import Labeller, NeedsUser
 from .store import NAME
 
 STRAIN_ALLOWED = 0.002  # by which energies and stress may disagree on lengths, as a rule
@@ -36,9 +36,9 @@ _SHAPES_REFUSED_MEV = 20.0
 
 
 def reject_results(problem: str, labeller: Labeller) -> NoReturn:
-    """Mark the results of a folder as useless, and raise `NeedsPerson` with the problem."""
+    """Mark the results of a folder as useless, and raise `NeedsUser` with the problem."""
     labeller.reject()
-    raise NeedsPerson(f"{labeller.store.folder}: {problem}")
+    raise NeedsUser(f"{labeller.store.folder}: {problem}")
 
 
 def check_same_energy(first: Atoms, second: Atoms, labeller: Labeller, key: str) -> None:
@@ -141,7 +141,7 @@ class Cost(NamedTuple):
 
 
 def time_calculation(labeller: Labeller, atoms: Atoms) -> Cost:
-    """Calculate a structure, describe its result, and return its cost; raises `NeedsPerson`.
+    """Calculate a structure, describe its result, and return its cost; raises `NeedsUser`.
 
     The result is not kept with the others, so that the settings may still change.
     """
@@ -155,7 +155,7 @@ def time_calculation(labeller: Labeller, atoms: Atoms) -> Cost:
     if usage := slurm.read_usage(folder, (folder / PRINTED).read_text(errors="replace")):
         cost = Cost(*usage)
     if reason := moments.other_state(result, []):
-        raise NeedsPerson(f"{folder}: {reason}")
+        raise NeedsUser(f"{folder}: {reason}")
     parts = [f"{result.get_potential_energy() / len(result):.4f} eV per atom", "forces"]
     parts.append("stress" if "stress" in result.calc.results else "no stress")
     if (values := moments.moments_of(result)) is not None:

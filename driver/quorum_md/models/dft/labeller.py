@@ -52,7 +52,7 @@ from .workers import Workers
 _RETRY_S = 60.0  # after a portion of which Slurm has accepted nothing
 
 
-class NeedsPerson(QuorumError):
+class NeedsUser(QuorumError):
     """The loop cannot go on by itself."""
 
 
@@ -70,7 +70,7 @@ def run_batch(
     Raises:
         OutOfTime: `left_s()` seconds have passed.
         Submitted: the reference only submits, and jobs are in the queue or wait for a place there.
-        NeedsPerson: Slurm refuses a job for a reason that will not pass.
+        NeedsUser: Slurm refuses a job for a reason that will not pass.
     """
     earlier = {number for job in jobs for number in job.read_submitted()}
     with progress(len(jobs), "DFT", "structures") as bar:
@@ -119,7 +119,7 @@ def _run_portion(
     except TimeoutError:
         raise OutOfTime from None
     if refusal:
-        raise NeedsPerson(f"{refusal}; correct its script or options, and start again")
+        raise NeedsUser(f"{refusal}; correct its script or options, and start again")
 
 
 # --------------------------------------------------------------------------------------------------
@@ -263,7 +263,7 @@ class Labeller:
         """Results of structures, without those that fail or exceed the budget plus `extra`.
 
         Calculations that leave no output are repeated, unless they are `n_spare` or fewer.
-        Raises `OutOfTime` at the time limit, `OtherSettings`, and `NeedsPerson` if too many
+        Raises `OutOfTime` at the time limit, `OtherSettings`, and `NeedsUser` if too many
         calculations fail or units cannot be right.
         """
         store, wanted = self.store, {name_of(atoms): atoms for atoms in structures}
@@ -287,7 +287,7 @@ class Labeller:
             check_label_units(for_units(comparable), str(store.path))
         except QuorumError as error:
             self.reject()
-            raise NeedsPerson(str(error)) from error
+            raise NeedsUser(str(error)) from error
         return [atoms for atoms in frames if atoms.info[NAME] in wanted]
 
     def _calculate_missing(self, wanted: dict[str, Atoms], extra: int, n_attempts: int) -> None:
@@ -361,7 +361,7 @@ class Labeller:
             self.store.save_record()
 
     def calculate(self, atoms: Atoms, name: str, n_attempts: int = 1) -> Atoms:
-        """The result of a structure, which is not kept; raises `NeedsPerson` if there is none."""
+        """The result of a structure, which is not kept; raises `NeedsUser` if there is none."""
         if not self.reference.submits_only:  # else an earlier start may have submitted it
             self.store.forget(name)
         # the time limit must not let the results of an unchecked calculator pass
@@ -376,7 +376,7 @@ class Labeller:
             if self.reference.submits_only:
                 self.store.forget(name)
             advice = f"fix it in {self.code.calculator}" if self.code.calculator else "fix it"
-            raise NeedsPerson(f"{folder}: DFT failed because: {error}; {advice}") from error
+            raise NeedsUser(f"{folder}: DFT failed because: {error}; {advice}") from error
 
     def calculate_aside(self, structures: Sequence[Atoms], n_attempts: int) -> list[Atoms | str]:
         """The result of each structure, or why it has none. They stay in the folders of their
@@ -434,7 +434,7 @@ class Labeller:
         except (QuorumError, OSError) as error:
             store.fail(name, str(error))
             if self._fails_too_often():
-                raise NeedsPerson(
+                raise NeedsUser(
                     f"{store.calculations / name}: {len(store.failures)} of {store.n_done} DFT "
                     f"calculations failed, this one because: {error}; fix it and start again, "
                     f"which repeats those with {FAILED}"

@@ -29,7 +29,7 @@ from ...lammps.potential import ForceField
 from ...lammps.replica import LammpsError
 from ...lammps.scripts import path_word
 from ...lammps.stability import Change
-from ...runs.departures import Outside, of_looks
+from ...runs.departures import Outside, merge_warnings
 from ...units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV
 from ..blocks.store import Store
 from ..system.grid import State
@@ -258,7 +258,9 @@ class Box(FilledBox):
         """
         self.do("log none")
         lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
-        found = self.comm.bcast(Outside.at(of_looks(lines), np.arange(since_step, self.step + 1)))
+        found = self.comm.bcast(
+            Outside.at(merge_warnings(lines), np.arange(since_step, self.step + 1))
+        )
         return {"outside": found.finding, "outside_share": found.share}
 
     def reach_A(self) -> float:

@@ -9,7 +9,7 @@ from scipy.spatial import KDTree
 
 from ...base.arrays import Array, Integers
 from ...base.reasons import Kind, Reason
-from ...lammps.box import Frame, no_volume
+from ...lammps.box import Frame, describe_missing_minimum
 from ...lammps.stability import PhaseChanged
 from ...neighbours import NeighborList
 from ...units import thermal_energy_eV
@@ -106,7 +106,7 @@ def relax_volume(box: Box, state: State) -> None:
         return
 
     if not box.relax_volume(state.pressure_GPa, not (phase.table.lattice_A or phase.table.file)):
-        text = f"{phase.name}: {no_volume(phase.atoms, state.pressure_GPa)}"
+        text = f"{phase.name}: {describe_missing_minimum(phase.atoms, state.pressure_GPa)}"
         raise box.context.system.file.error("phases", text)
 
 

@@ -14,7 +14,7 @@ from ase import Atoms
 from ...base.progress_log import logger
 from ...errors import few
 from ...models.dft.inputs import name_of
-from ...models.dft.labeller import Budget, Labeller, NeedsPerson
+from ...models.dft.labeller import Budget, Labeller, NeedsUser
 from ...models.dft.reference import Reference
 from ...models.dft.store import Store
 from ..system.selection import FOLDER, Search, SearchFile
@@ -27,7 +27,7 @@ def searched(file: SearchFile, reference: Reference, end: float) -> Search:
     """The search of a run file, which is made unless it has ended before.
 
     Other settings of DFT repeat it, unless they have results of the loop to be compared with.
-    Raises `NeedsPerson` if DFT keeps failing for a crystal that may be near the hull.
+    Raises `NeedsUser` if DFT keeps failing for a crystal that may be near the hull.
     """
     search = kept_search(file)
     if search and search.doubts:
@@ -77,7 +77,7 @@ class _Reference:
 def _check_failures(
     relaxations: Sequence[Relaxation], labeller: Labeller, margin_eV: float
 ) -> None:
-    """Raise `NeedsPerson` if a crystal has failed that may come within `margin_eV` of the hull.
+    """Raise `NeedsUser` if a crystal has failed that may come within `margin_eV` of the hull.
 
     The next start then repeats its calculation.
     """
@@ -98,7 +98,7 @@ def _check_failures(
     advice = "fix it, and start again"
     if len(failed) < len(relaxations):
         advice += f", or if you can rule that out, add {json.dumps(names)} to leave_out in [search]"
-    raise NeedsPerson(
+    raise NeedsUser(
         f"{labeller.store.calculations / calculations[0]}: DFT has failed for {few(names)}, which "
         f"may be stable: {failed[0].failure}; {advice}"
     )

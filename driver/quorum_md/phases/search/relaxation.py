@@ -17,7 +17,7 @@ from ase.optimize import BFGS
 from ...diagram.boundaries.hull import measure_above_hull_eV
 from ...lammps.collapse import CollapseError, CollapseGuard
 from ...models.dft.inputs import MOMENTS, RELAX_AT, bare
-from ...models.dft.labeller import Labeller, NeedsPerson
+from ...models.dft.labeller import Labeller, NeedsUser
 from ...models.dft.reference import Reference, prepare_static
 from ...structures.symmetry import primitive_of
 from ...units import EV_A3_GPA
@@ -110,9 +110,7 @@ class Relaxation:
             self.is_running = False
             return
         if "stress" not in result.calc.results:
-            raise NeedsPerson(
-                "DFT gives no stress, which [search] needs; name the crystals instead"
-            )
+            raise NeedsUser("DFT gives no stress, which [search] needs; name the crystals instead")
         atoms = self.atoms
         try:
             self._guard.check(atoms, result.get_forces())

@@ -15,7 +15,7 @@ from ase.geometry import minkowski_reduce
 from ...base import checks
 from ...base.checks import expect
 from ...base.elements import counts_of
-from ...base.remedies import Remedy, worded
+from ...base.remedies import Remedy, override_advice
 from ...errors import QuorumError, warn
 from ...lammps.cells import (
     COMPOUNDS,
@@ -206,7 +206,9 @@ def _named_unit(table: PhaseTable, formula: str) -> Atoms:
 
 
 def _cell_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
-    with worded({Remedy.MIXED_SITES: "give an ordered cell, or that formula beside the file"}):
+    with override_advice(
+        {Remedy.MIXED_SITES: "give an ordered cell, or that formula beside the file"}
+    ):
         return read_cell(file, table.file, bool(table.formula))
 
 

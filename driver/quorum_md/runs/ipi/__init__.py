@@ -27,7 +27,7 @@ from ..columns import ColumnRoles
 from ..conditions import Trait
 from ..displacements import read_comments
 from ..driving_column import find_driving_column
-from ..members import ALL_WEIGHTS, STATEMENT, restore_mark
+from ..members import ALL_WEIGHTS, STATEMENT, restore_linear_relation
 from ..momenta import FREE
 from ..pool import interleaved
 from ..run import ALLOWED_KT, REPLICA, Run, positive_temperature, rms
@@ -291,7 +291,7 @@ def _read(
         table, energies_eV = table.take(rows), tables.taken(energies_eV, frames)
         energies_eV = average_orientations(energies_eV, table, own.forces)
         if states_linear_members(table.files[0]):
-            energies_eV = restore_mark(energies_eV, _LAST_DIGIT_EV)
+            energies_eV = restore_linear_relation(energies_eV, _LAST_DIGIT_EV)
     elif table.has(DRIVING) or reference is not None:
         energies_eV = table.energy_eV(DRIVING)[:, None]
     else:

@@ -20,7 +20,7 @@ from ...base.arrays import Array, Integers
 from ...base.elements import ISOTOPES_DA, OF_IPI_DA, has_natural_mass, look_up_mass_Da
 from ...base.tables import PathLike, Table
 from ...base.text import read_text
-from ...base.values import meant
+from ...base.values import match_name
 from ...errors import QuorumError, warn
 from ...structures.masses import Masses
 from ...units import DALTON_ELECTRON_MASSES
@@ -478,7 +478,7 @@ def _count_atoms(inputs: IpiInput, system: IpiSystem) -> dict[str, float]:
     """
     with suppress(QuorumError, ParseError, ValueError, LookupError):
         counts = Counter(_read_particles(Path(inputs.path), system.prefix)[0])
-        names = [meant(name, set(counts)) or name for name in system.swapping]
+        names = [match_name(name, set(counts)) or name for name in system.swapping]
         if all(name in counts for name in names):
             return {name: counts[name] for name in names}
     n_atoms = inputs.n_atoms(system)

@@ -13,7 +13,7 @@ from ..conditions import Trait, is_made_of_cubes
 from .fix_styles import Role, list_styles
 from .fixes import shares_kicks
 from .script import Fix, Script, Words, number_of
-from .thermo_names import ALIASES, vocabulary
+from .thermo_names import ALIASES, classify_columns
 
 # --------------------------------------------------------------------------------------------------
 # Find columns of a LAMMPS log whose values depend on earlier steps, or change their meaning.
@@ -207,7 +207,7 @@ def roles_of(script: Script) -> ColumnRoles:
         if words[0] == "msd" and ("average", "yes") not in pairwise(words)
     ]
     return replace(
-        inherit_roles(vocabulary(script), script),
+        inherit_roles(classify_columns(script), script),
         accumulated=accumulated(script),
         block_averages=list_block_averages(script),
         displacements=tuple(displacements),

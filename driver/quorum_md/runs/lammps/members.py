@@ -13,7 +13,7 @@ import numpy as np
 
 from ...base.arrays import Array
 from ...errors import QuorumError, few, warn
-from ..members import ALL_WEIGHTS, restore_mark
+from ..members import ALL_WEIGHTS, restore_linear_relation
 from .columns import accumulates
 from .log import ThermoTable
 from .script import ACCELERATOR, Fix, Script, Words, number_of
@@ -122,7 +122,7 @@ def member_energies_eV(log: ThermoTable) -> Array:
     energies += _sum_other_styles(log)
     energies *= unit_eV
     if log.script.member_kind == ALL_WEIGHTS:
-        return restore_mark(energies, max(last_digit_eV(log, name) for name in names))
+        return restore_linear_relation(energies, max(last_digit_eV(log, name) for name in names))
     return energies
 
 

@@ -57,7 +57,7 @@ def unit_of(name: str, script: Script) -> str:
     return units.get(name, "")
 
 
-def vocabulary(script: Script) -> ColumnRoles:
+def classify_columns(script: Script) -> ColumnRoles:
     """Assign roles to the thermo keywords, and to computes and fixes according to their styles.
 
     `columns.roles_of` extends the result to the variables and averages that use these columns.

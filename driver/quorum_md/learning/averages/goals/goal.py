@@ -99,7 +99,7 @@ class Goal(ABC):
         return self.plan
 
     def relax(self) -> None:
-        """Scale the plan to the volume by DFT; raises `NeedsPerson` if DFT seems to be wrong."""
+        """Scale the plan to the volume by DFT; raises `NeedsUser` if DFT seems to be wrong."""
         self.plan = relaxed(self.plan, self.folder, self.plan.cells[0])
 
     def calculate_first(self, rng: Generator) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from ....base.reasons import CURED_BY_LENGTH, OF_MEMBERS, problem_in
-from ....models.dft.labeller import NeedsPerson
+from ....models.dft.labeller import NeedsUser
 from ..runs.averaged import AveragedRun
 from ..state.rounds import Value
 
@@ -71,7 +71,7 @@ def continued(
         is_last: no DFT is left.
 
     Raises:
-        NeedsPerson: the committee is good enough, but the longest runs are not.
+        NeedsUser: the committee is good enough, but the longest runs are not.
     """
     while True:
         found = measure()
@@ -98,7 +98,7 @@ def continued(
 
 
 def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) -> None:
-    """Raise `NeedsPerson` if the longest run will not be enough; more DFT would not help."""
+    """Raise `NeedsUser` if the longest run will not be enough; more DFT would not help."""
     needed = n_steps * (value.sampling_error / error) ** 2 if value.verdict != "invalid" else 0
     if n_steps < LONGEST * steps and needed < 2 * LONGEST * steps:
         return
@@ -107,7 +107,7 @@ def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) ->
         f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else value.reason_details[0]
     )
     more = _rough(max(needed, 2 * n_steps) / (LONGEST / 4))
-    raise NeedsPerson(
+    raise NeedsUser(
         f"{where}, and {problem_in(why).fact}; set steps = {more} in [run], or allow a larger error"
     )
 

@@ -15,7 +15,7 @@ from ....base.programs import search_path
 from ....base.progress_log import logger
 from ....base.reasons import problem_in
 from ....lammps import plugin
-from ....models.dft.labeller import NeedsPerson
+from ....models.dft.labeller import NeedsUser
 from ....pinning import analyse
 from ....pinning.input import read_pin
 from ....verification.cells import PATIENT_RUNS, UselessCells
@@ -133,7 +133,7 @@ class MeltingPoint(Transition):
         least_K = run.measure_size_error_K()
         if value.model_error <= error < least_K / _ROOM:
             n_atoms = 100 * math.ceil(run.n_atoms * least_K / (error / 2) / 100)
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{run.folder}: the melting point is {value.with_errors()}, and the size of the "
                 f"box alone leaves {least_K:.2g} K; allow an error of {1.5 * least_K:.2g} K, or "
                 f"begin anew with atoms = {n_atoms}"

@@ -15,7 +15,7 @@ from numpy.random import Generator
 
 from ....base.progress_log import logger
 from ....base.reasons import problem_in, verdict_of
-from ....models.dft.labeller import NeedsPerson
+from ....models.dft.labeller import NeedsUser
 from ....verification.boundaries import make_boundary
 from ....verification.cells import UselessCells
 from ....verification.phase_cells import SmallCells, Start
@@ -94,7 +94,7 @@ class Transition(Goal):
                 n_atoms = 100 * math.ceil(run.n_atoms * size_K / (self.error_K / 2) / 100)
                 where = self.folder.file.title_of("structure", "atoms")
                 advice = f"give atoms = {n_atoms} in {where}, or {advice}"
-            raise NeedsPerson(
+            raise NeedsUser(
                 f"{run.folder}: the transition is at {value.with_errors()}, and the size of the "
                 f"box and the time step alone leave {least_K:.2g} K; {advice}"
             )

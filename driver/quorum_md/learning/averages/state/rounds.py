@@ -24,7 +24,15 @@ from ..observable import digests_of
 from . import verified as _verified
 from .formats import ROUNDS_FORMAT
 from .round import Round, Value
-from .verified import BEGUN, ENDED, OUTDATED, UNPAID, DftValue, Record, settings_of_verification
+from .verified import (
+    BEGUN,
+    ENDED,
+    OUTDATED,
+    OVER_BUDGET,
+    DftValue,
+    Record,
+    settings_of_verification,
+)
 
 __all__ = ["CHECK_MAX", "FIGURE", "ROUNDS", "Round", "Rounds", "Value", "model_of", "read_rounds"]
 
@@ -85,10 +93,10 @@ class Rounds:
         if last is None or not self.verifies:
             return
         entry, settings = self.rounds[-1], settings_of_verification(dft)
-        is_paid = last.stage == UNPAID and dft.calculations >= last.n_before
+        is_paid = last.stage == OVER_BUDGET and dft.calculations >= last.n_before
         is_complete = set(kelvins) <= {value.temperature_K for value in entry.values}
         if is_paid or last.settings != settings or not is_complete:
-            serves = last.stage != UNPAID and last.settings[0] == settings[0]
+            serves = last.stage != OVER_BUDGET and last.settings[0] == settings[0]
             serves &= all(x.temperature_K in kelvins for x in last.corrections)
             n_before = last.n_before if serves else entry.n_calculations
             entry.verification = Record(settings, n_before, OUTDATED)
@@ -165,7 +173,7 @@ class Rounds:
         if record is None and (self.file.settings.dft.single_points or not self.rounds):
             return False
         entry = self.rounds[-1]
-        if record is not None and record.stage not in (ENDED, UNPAID):
+        if record is not None and record.stage not in (ENDED, OVER_BUDGET):
             return False
         compared = self.compared(entry)
         if record is None or not record.corrections or not compared:
@@ -213,7 +221,7 @@ class Rounds:
     def awaits_budget(self) -> bool:
         """True if only a verification can end the loop, and the budget lacks it. Three structures
         cannot answer an earlier contradiction."""
-        is_unpaid = self.record is not None and self.record.stage == UNPAID
+        is_unpaid = self.record is not None and self.record.stage == OVER_BUDGET
         return is_unpaid and any(map(self.is_contradicted, self.rounds))
 
     def excess(self, values: list[Value]) -> float:
@@ -375,7 +383,7 @@ class Rounds:
     def is_stuck(self) -> bool:
         """True if the model error is flat, and a verification has had its turn."""
         record = self.record
-        has_ended = record.stage in (ENDED, UNPAID) if record else not self.verifies
+        has_ended = record.stage in (ENDED, OVER_BUDGET) if record else not self.verifies
         return has_ended and self.is_flat_with() and not self.is_done
 
     def _unverified(self) -> str:
@@ -383,7 +391,7 @@ class Rounds:
         record = self.record
         if record is None:
             return "; not verified (set single_points = 20 in [dft])"
-        if record.stage == UNPAID:
+        if record.stage == OVER_BUDGET:
             return f"; not verified (allow {record.n_before} calculations in [dft])"
         return f"; not verified: {', '.join(record.uncovered)}" if record.uncovered else ""
 

@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from ...common.tables import Dft
 
 CHECK_MAX = 2.5  # largest deviation of new DFT results from a committee, in its errors
-# Stages. Single points follow BEGUN, and longer runs MEASURED. UNPAID lacks the calculations.
+# Stages. Single points follow BEGUN, and longer runs MEASURED. OVER_BUDGET lacks the calculations.
 # OUTDATED is of another input; its single points serve again where they can.
 OUTDATED = "outdated"
-BEGUN, MEASURED, ENDED, UNPAID = "begun", "measured", "ended", "unpaid"
+BEGUN, MEASURED, ENDED, OVER_BUDGET = "begun", "measured", "ended", "unpaid"
 
 
 def n_points_of(dft: Dft) -> int:
@@ -63,7 +63,7 @@ class Record:
     """The verification of a round."""
 
     settings: list[int]  # as from `settings_of_verification`
-    n_before: int  # calculations before it; while UNPAID, the budget that it needs
+    n_before: int  # calculations before it; while OVER_BUDGET, the budget that it needs
     stage: str = BEGUN
     corrections: list[Correction] = field(default_factory=list)
     uncovered: dict[str, str] = field(default_factory=dict)  # the reason, by observable
