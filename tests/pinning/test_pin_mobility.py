@@ -38,6 +38,14 @@ def test_one_start_is_doubted_if_q_lacks_the_variance_of_its_interface():
     assert any("var Q is only" in " ".join(p.reasons) for p in points)
 
 
+def test_two_sides_that_are_stuck_at_one_value_are_doubted():
+    """As NiAl was 200 K above its melting point, with a quarter of the true Δμ."""
+    points = [
+        judge(*(make_run(seed, 3000, 10**7, 5.0, side) for side in (-1, 1))) for seed in range(20)
+    ]
+    assert all(p.verdict != "ok" for p in points)
+
+
 def test_a_long_run_from_one_start_is_ok():
     points = [judge(make_run(seed, 20_000, 40, 0.0)) for seed in range(20)]
     assert sum(p.verdict == "ok" for p in points) >= 19

@@ -7,10 +7,11 @@ import pytest
 
 from pin_tools import read
 from quorum_md.errors import QuorumError
-from quorum_md.pinning import prepare
+from quorum_md.pinning import bias
+from quorum_md.pinning.bias import choose_kappa
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import Planned
-from quorum_md.pinning.prepare import check_variable, choose_kappa, prepare_input, stages
+from quorum_md.pinning.prepare import check_variable, prepare_input, stages
 from quorum_md.units import thermal_energy_eV
 
 
@@ -61,11 +62,11 @@ def test_a_melt_with_crystal_left_in_it(tmp_path, monkeypatch):
     ready = prepare_input(read(tmp_path))
     (melt, *_) = stages(ready, Planned("liquid", 90.0))
     assert melt.name == "melt" and melt.order == 4.0
-    monkeypatch.setattr(prepare, "_q_and_std", lambda job: job.level)
+    monkeypatch.setattr(bias, "_q_and_std", lambda job: job.level)
     solid = SimpleNamespace(level=(0.8 * ready.values[0], 0.6), temperature_K=90.0)
-    prepare.check_phases(ready, solid, SimpleNamespace(level=(1.0, 0.5)))
+    bias.check_phases(ready, solid, SimpleNamespace(level=(1.0, 0.5)))
     with pytest.raises(QuorumError, match="one of them melted or froze"):
-        prepare.check_phases(ready, solid, SimpleNamespace(level=(4.5, 0.5)))
+        bias.check_phases(ready, solid, SimpleNamespace(level=(4.5, 0.5)))
 
 
 class Series(dict):
@@ -78,9 +79,9 @@ def test_a_melt_that_boils(tmp_path):
     """A melt may be a fifth larger than its crystal, but not twice as large."""
     file = read(tmp_path)
     solid, melt, gas = (Series(volume_A3=np.full(10, x)) for x in (100.0, 120.0, 200.0))
-    prepare.check_melt(file, solid, melt)
+    bias.check_melt(file, solid, melt)
     with pytest.raises(QuorumError, match="has 2 times the volume of the crystal, .* it boils"):
-        prepare.check_melt(file, solid, gas)
+        bias.check_melt(file, solid, gas)
 
 
 class Counter:

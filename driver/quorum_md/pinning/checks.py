@@ -45,7 +45,7 @@ def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
     results = [
         check_phases(box) or check_shear(box),
         check_variance(box),
-        check_autocorrelation(box),
+        None if box.run.side else check_autocorrelation(box),  # a goal runs a stuck one longer
         check_window(box),
     ]
     results += [check_stress(box, stress_GPa), check_drift(box), check_length(box)]

@@ -27,6 +27,7 @@ _NEAR = 0.045  # largest relative distance over which enthalpies extrapolate to 
 _LONGEST_STEP = 0.12  # relative, from one temperature to the next
 _LENGTH_FACTORS = 1.4, 3.0  # least and largest factor on the length of a run
 _MIN_SAMPLING_FRACTION = 0.3  # of the target error; allowed for noise, even if the box leaves less
+_ESTIMATING = TOO_SHORT | {"window"}  # refusals of runs that still point to the root
 _SLOW = Kind.SHORT_RUN, Kind.RUNS_DISAGREE
 
 
@@ -173,7 +174,7 @@ def _move(melt: MeltPlan, branch: Branch, last: Point, settings: PinInput) -> bo
         [state] allows. `melt.ending` then gives the reason.
     """
     kinds = {refusal.kind for run in last.runs for refusal in run.refused}
-    next_K = _estimate_root_K(last) if last.good or kinds <= TOO_SHORT else None
+    next_K = _estimate_root_K(last) if last.good or kinds <= _ESTIMATING else None
     next_K = next_K or _leave_one_phase_K(last)
     next_K = next_K or find_next_temperature_K(branch, _LONGEST_STEP / 2)
     if next_K is None:

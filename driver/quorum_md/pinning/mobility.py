@@ -76,7 +76,7 @@ def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
         )
     else:
         if is_two_sided:
-            fact = _describe_gap(runs)
+            fact = _describe_gap(runs) or ("" if is_wave else _describe_variance(runs))
         elif is_wave:
             fact = _describe_energy(runs)
         else:

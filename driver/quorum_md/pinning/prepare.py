@@ -1,9 +1,4 @@
-"""Checks and plan of a run before it starts, and the choice of its bias.
-
-The centre a lies midway between the bulk values Q_s and Q_l. The thermal width √(kT/κ) is a small
-part of Q_s − Q_l. The fastest motion, ω² = κ Σ |∇Q|²/m, must be slow against the time step. U. R.
-Pedersen et al., Phys. Rev. B 88, 094101 (2013), doi:10.1103/PhysRevB.88.094101.
-"""
+"""Checks and plan of a run before it starts."""
 
 from __future__ import annotations
 
@@ -32,16 +27,13 @@ from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariabl
 from ..runs.plumed import ACTIONS, look_up
 from ..runs.support import UNKNOWN
 from ..structures.composition import Composition
-from ..structures.lengths import MOST_GROWTH
 from ..structures.symmetry import symmetry_of
-from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
 from . import surroundings
-from .crystal import Box, build_box, identity_of, scaled, with_found_lattice
+from .crystal import Box, build_box, identity_of, with_found_lattice
 from .engines import check_script
-from .forecast import check_before_pinning
 from .input import PinFile, read_force_field, unit_of, warn_of_unused_keys
 from .ipi_with_lammps import choose_engine
-from .jobs import Job, JobFolder, Planned, Stage, is_of_earlier_release, planned_jobs, words
+from .jobs import JobFolder, Planned, Stage, is_of_earlier_release, planned_jobs, words
 
 
 @dataclass(frozen=True)
@@ -135,7 +127,7 @@ def _choose_plumed_value(file: PinFile, box: Box) -> PlumedVariable:
             )
     with warnings.catch_warnings():  # `check_variable` reports the same problems
         warnings.simplefilter("ignore", QuorumWarning)
-        return variable.prefer_native(_displace_randomly(box.atoms, _WARM))
+        return variable.prefer_native(displace_randomly(box.atoms, WARM))
 
 
 def _check_left_out(variable: PlumedVariable) -> None:
@@ -216,8 +208,8 @@ def identify_conditions(file: PinFile) -> dict[str, Any]:
 
 # --- Order parameter ------------------------------------------------------------------------------
 
-_DISORDERED = 0.35  # random displacement that leaves no order, in nearest-neighbour distances
-_WARM = 0.07  # displacement in a crystal near melting
+DISORDERED = 0.35  # random displacement that leaves no order, in nearest-neighbour distances
+WARM = 0.07  # displacement in a crystal near melting
 _BETWEEN = (0.1, 0.15, 0.2, 0.25)
 # factors that are tried on the lengths of an input, and the gain in contrast that is reported
 _FACTORS, _BETTER = (0.5, 0.6, 0.7, 0.8, 0.9, 1.1, 1.25, 1.4, 1.6, 1.8), 5.0
@@ -235,15 +227,15 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
 
     def sampled(part: float) -> tuple[float, float, Any]:
         """Return Q's mean and deviation at displacement `part`, and which atoms Q depends on."""
-        samples = [variable.evaluate(_displace_randomly(box.atoms, part, k)) for k in range(4)]
+        samples = [variable.evaluate(displace_randomly(box.atoms, part, k)) for k in range(4)]
         values = [value for value, _ in samples]
         felt = np.any([gradient.any(axis=1) for _, gradient in samples], axis=0)
         return float(np.mean(values)), float(np.std(values, ddof=1)), felt
 
     with warnings.catch_warnings():  # the checks below report the same problems
         warnings.simplefilter("ignore", QuorumWarning)
-        crystal, std_s, felt_s = sampled(_WARM / 2)
-        disordered, std_l, felt_l = sampled(_DISORDERED)
+        crystal, std_s, felt_s = sampled(WARM / 2)
+        disordered, std_l, felt_l = sampled(DISORDERED)
     scale = max(abs(crystal), abs(disordered), 1e-3)
     distinct = abs(crystal - disordered) > 0.05 * scale + 3 * (std_s + std_l)
     better = _advise_on_cutoffs(box, variable) if isinstance(variable, PlumedVariable) else ""
@@ -280,7 +272,7 @@ def _advise_on_cutoffs(box: Box, variable: PinnedVariable) -> str:
 
     Scaling all lengths of the input up by a factor is the same as scaling the crystal down by it.
     """
-    phases = [_displace_randomly(box.atoms, part) for part in (_WARM / 2, _DISORDERED)]
+    phases = [displace_randomly(box.atoms, part) for part in (WARM / 2, DISORDERED)]
 
     def difference(factor: float) -> float:
         """Return |Q_crystal − Q_disordered| with the cutoffs times `factor`; 0 if Q fails."""
@@ -307,7 +299,7 @@ def _advise_on_cutoffs(box: Box, variable: PinnedVariable) -> str:
     )
 
 
-def _displace_randomly(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
+def displace_randomly(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
     """Return a copy of the atoms with Gaussian displacements.
 
     Args:
@@ -319,159 +311,14 @@ def _displace_randomly(atoms: Atoms, part: float | Array, seed: int = 0) -> Atom
     return shaken
 
 
-# --- Bias -----------------------------------------------------------------------------------------
-
-# eV/(Å² Da) in fs⁻²
-_STIFFNESS_FS2 = BOHR_A**2 / (HARTREE_EV * DALTON_ELECTRON_MASSES * ATOMIC_TIME_FS**2)
-_SLOW = 0.3  # largest ω Δt if κ is chosen automatically
-_STABLE = 1.0  # largest ω Δt if κ is given
-_SAME = 0.2  # least Q_s − Q_l, relative to the difference of crystal and disordered copy
-HEAD = "#   T/K        Q_solid         Q_liquid          a        kappa/eV   width  omega*dt  why"
-
-
-def skip_transient(job: Job, column: str) -> Array:
-    """Return a column of a job without its first fifth, in which a bulk phase may still relax."""
-    values = job[column]
-    return values[len(values) // 5 :]
-
-
-def mean_edges(solid: Job) -> list[float]:
-    """Return the mean edges along x, y and z of a bulk solid, in Å."""
-    return [float(skip_transient(solid, name).mean()) for name in ("lx_A", "ly_A", "lz_A")]
-
-
-def two_phases(box: Box, bulk: list[Job]) -> Atoms:
-    """Return the start of a pinned run: the crystal, with room for the melt in its upper part.
-
-    Args:
-        bulk: the bulk solid, which gives the edges, and the bulk liquid, which gives the stretch.
-    """
-    solid, liquid = (skip_transient(job, "volume_A3").mean() for job in bulk)
-    return scaled(box, mean_edges(bulk[0]), float(liquid / solid))
-
-
-def _q_and_std(bulk: Job) -> tuple[float, float]:
-    """Return the mean and standard deviation of Q in a bulk run, without its first fifth."""
-    q = skip_transient(bulk, "q")
-    return float(q.mean()), float(q.std())
-
-
-def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[float, float, str]:
-    """Choose the bias κ/2 (Q − a)² of a pinned run from its bulk runs.
-
-    Args:
-        bulk: the bulk solid and the bulk liquid.
-        factor: multiplies κ, for control runs.
-
-    Returns:
-        κ in eV per square of Q, the centre a, and a row of the table whose header is `HEAD`.
-
-    Raises:
-        QuorumError: no pinned run can pass with these bulk runs, κ is too stiff, or a given centre
-            is not between the phases.
-    """
-    solid, liquid = bulk
-    file = ready.file
-    temperature_K, center = solid.temperature_K, file.settings.pin.center
-    check_melt(file, solid, liquid)
-    check_phases(ready, solid, liquid)
-    (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
-    center = 0.5 * (q_s + q_l) if center is None else center
-    if not min(q_s, q_l) < center < max(q_s, q_l):
-        raise file.error("pin", f"center: got {center:g}, expected {q_l:g} to {q_s:g}, as in bulk")
-    # Σ |∇Q|²/m of two phases, roughly
-    displacements = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
-    atoms = _displace_randomly(scaled(ready.box, mean_edges(solid)), displacements)
-    atoms = file.settings.potential.with_masses(atoms)
-    gradient = ready.variable.evaluate(atoms)[1]
-    inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
-    timestep_fs = solid.interval_fs / file.settings.run.interval_steps
-    inertia = inverse_mass * _STIFFNESS_FS2 * timestep_fs**2
-    kappa_eV, origin = choose_kappa(file, temperature_K, q_s - q_l, inertia, factor)
-    check_before_pinning(file, bulk, kappa_eV, starts=False)
-    width_percent = 100 * (thermal_energy_eV(temperature_K) / kappa_eV) ** 0.5 / abs(q_s - q_l)
-    row = (
-        f"{temperature_K:8.1f} {q_s:9.3f} ± {std_s:<6.3f}{q_l:9.3f} ± {std_l:<6.3f}{center:9.3f}  "
-        f"{kappa_eV:11.5g}  {width_percent:4.1f} %  {(kappa_eV * inertia) ** 0.5:8.3f}  {origin}"
-    )
-    if liquid.liquid_fraction is not None:
-        row += f" (melt x = {liquid.liquid_fraction:.3f})"
-    return kappa_eV, center, row
-
-
-def choose_kappa(
-    file: PinFile, kelvin: float, difference: float, inertia: float, factor: float
-) -> tuple[float, str]:
-    """Return κ in eV per square of Q, and a phrase that says how it was chosen.
-
-    Args:
-        difference: Q of the solid minus Q of the liquid.
-        inertia: (ω Δt)²/κ, where ω is the frequency of Q in the bias and Δt the time step.
-        factor: multiplies κ, for control runs.
-    """
-    pin = file.settings.pin
-    if pin.kappa_eV is not None:
-        kappa, origin = pin.kappa_eV, "kappa given"
-    else:
-        kappa = thermal_energy_eV(kelvin) / (pin.window * difference) ** 2
-        origin = f"kappa from a width of {100 * pin.window:.1f} %"
-        if kappa * inertia > _SLOW**2:
-            kappa, origin = _SLOW**2 / inertia, "kappa as the time step allows"
-    if factor != 1.0:
-        kappa, origin = factor * kappa, f"{origin}, times {factor:g}"
-    if kappa * inertia > _STABLE**2:
-        largest = _STABLE**2 / inertia
-        text = f"kappa_eV: got {kappa:g}, too stiff for a time step, expected at most {largest:.2g}"
-        raise file.error("pin", text)
-    return kappa, origin
-
-
-def check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
-    """Raise `QuorumError` if the bulk liquid boils, judged by its volume against the solid's."""
-    growth = liquid["volume_A3"][-1] / skip_transient(solid, "volume_A3").mean()
-    if growth > MOST_GROWTH:
-        raise file.error(
-            "state",
-            f"temperatures_K: the melt at {liquid.temperature_K:g} K has {growth:.3g} times the "
-            f"volume of the crystal, expected at most {MOST_GROWTH:g}: it boils; give a lower "
-            "temperature or melt_K, a higher pressure, or another potential",
-        )
-
-
-def has_frozen(ready: Ready, liquid: Job) -> bool:
-    """Return whether a bulk melt has much of the order of its crystal."""
-    crystal, disordered = ready.values
-    q = _q_and_std(liquid)[0]
-    is_wave = isinstance(ready.variable, FourierMode)
-    return q > _MOLTEN if is_wave else (q - disordered) / (crystal - disordered) > _MAX_ORDER_BULK
-
-
-def check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
-    """Raise `QuorumError` if both bulk runs ended in one phase, or Q does not tell them apart."""
-    (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
-    crystal, disordered = ready.values
-    difference = q_s - q_l
-    order = crystal - disordered
-    same_way = np.sign(difference) == np.sign(order) and abs(difference) >= _SAME * abs(order)
-    half_molten = isinstance(ready.variable, FourierMode) and q_l > _MOLTEN
-    if not same_way or half_molten:
-        raise ready.file.error(
-            "state",
-            f"temperatures_K: {ready.variable.text}: got {q_s:.4g} ± {std_s:.2g} in the solid and "
-            f"{q_l:.4g} ± {std_l:.2g} in the liquid at {solid.temperature_K:g} K, expected about "
-            f"{crystal:.4g} and {disordered:.4g}: one of them melted or froze, or Q does not see "
-            "them; take a temperature nearer the melting point, another melt_K or another variable",
-        )
-
-
 # --- Stages of a job ------------------------------------------------------------------------------
 
 RELEASE = "release"  # the stage without a bias, at whose end a run with a goal gets its centre
 _WARM_UP_FRACTION = 0.5  # fraction of melt_steps for warming the crystal before one half is held
 # fraction of the crystal's order that may be left after melting all of it, or its upper half
-_MAX_ORDER_BULK, _MAX_ORDER_PINNED = 0.35, 0.6
+MAX_ORDER_BULK, _MAX_ORDER_PINNED = 0.35, 0.6
 # largest |ρ_k|/√N of a melt: its mean square is S(k), which is 1 to 3 in any melt
-_MOLTEN = 4.0
+MOLTEN = 4.0
 
 
 def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.0) -> list[Stage]:
@@ -490,7 +337,7 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
         order = disordered + part * (crystal - disordered)
         melt_K = run.melt_K or 2 * temperature_K
         if isinstance(ready.variable, FourierMode) and not held:
-            order = min(order, _MOLTEN)
+            order = min(order, MOLTEN)
         limits: dict[str, Any] = {"order": order, "order_from": crystal}
         return Stage("melt", run.melt_steps, melt_K, "fixed", held, fresh=True, **limits)
 
@@ -513,7 +360,7 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
     solid = job.kind == "solid"
     shape = "aniso" if solid and not box.cubic else "iso"
     # at the volume of the crystal a melt would freeze again
-    melt = [melting(_MAX_ORDER_BULK, 0), Stage("cool", run.melt_steps, temperature_K, shape)]
+    melt = [melting(MAX_ORDER_BULK, 0), Stage("cool", run.melt_steps, temperature_K, shape)]
     return [
         *([] if solid else melt),
         Stage("equilibrate", run.bulk_equilibration_steps, temperature_K, shape, fresh=solid),

@@ -25,6 +25,7 @@ from ..errors import QuorumError, progress
 from ..units import thermal_energy_eV
 from . import report as analysis
 from .as_phases import find_crystal
+from .bias import HEAD, choose_bias, choose_center, has_frozen, two_phases
 from .bulk import bulk
 from .crystal import set_composition
 from .first_guess import guess_melting_K
@@ -50,18 +51,7 @@ from .jobs import (
 )
 from .melting import point
 from .plan import MeltPlan, Plan
-from .prepare import (
-    HEAD,
-    RELEASE,
-    Ready,
-    check_plugin,
-    choose_bias,
-    count_most_ranks,
-    has_frozen,
-    prepare_input,
-    stages,
-    two_phases,
-)
+from .prepare import RELEASE, Ready, check_plugin, count_most_ranks, prepare_input, stages
 from .unchanged import check_folder, check_unchanged, fixed_settings
 
 PREPARED = "prepared.dat"
@@ -69,11 +59,7 @@ _NEAR = 0.005  # default relative tolerance of "find"
 # a crystal that does not melt is heated further by this factor, at most so many times
 _REHEAT_FACTOR, _MOST_REHEATS = 1.3, 4
 _RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
-# Least distance of Q from the centre at the start of a run with a goal: in √(kT/κ), and as a
-# thickness of crystal in v^(1/3). An interface could absorb a smaller offset without moving.
-_START_WIDTHS, _START_SPACINGS = 2.5, 1.5
 _FROZEN = "the melt has frozen"
-_CENTRAL = 0.28, 0.72  # range of the centre, as a fraction of the way between the bulk Q
 _CRASHED = (
     "LAMMPS has crashed, as when an atom flies off; finished blocks are kept, so resume with the "
     "same command, and if it crashes again, start anew with a shorter timestep, a lower melt_K or "
@@ -281,12 +267,7 @@ class _JobRun:
         """
         job, kappa_eV = self.folder.job, self.about["kappa_eV"]
         width = (thermal_energy_eV(job.temperature_K) / kappa_eV) ** 0.5
-        atoms = self.atoms
-        spacing = np.cbrt(atoms.get_volume() / len(atoms)) / atoms.cell[2, 2]
-        offset = max(_START_WIDTHS * width, _START_SPACINGS * spacing * np.ptp(self._q_ends))
-        limits = np.interp(_CENTRAL, (0, 1), self._q_ends)
-        center = float(np.clip(q - (-1) ** job.number * offset, *limits))
-        side = int(np.sign(q - center)) if abs(q - center) > offset / 2 else 0
+        center, side = choose_center(q, self._q_ends, width, self.atoms, (-1) ** job.number)
         self.about |= {"center": center, "side": side}
         self.stages = stages(self.workflow.ready, job, kappa_eV, center)
         if self.workflow.root:
