@@ -118,7 +118,7 @@ def test_templates_show_the_common_spellings_only(path):
         ("pin", '"fcc",', '"fccc",', '[phases]: fcc: structure: "fccc"'),
         ("pin", "state", 'phases.b.file = "bcc.xyz"\nstate', "got 2 crystals, expected one"),
         ("pin", "state", 'phases.m.melt = "Ag"\nstate', '[phases]: m: melt: got "Ag", expected Cu'),
-        ("pin", "phases.fcc", "# ", "phases: this table is missing"),
+        ("pin", "phases.fcc", "# ", "got neither of [phases] and [search]"),
         ("pin", ", timestep_fs = 4", "", "has no `timestep`; add it, or give timestep_fs"),
         ("pin", "= 4 }", "= 4, masses_Da = [1, 2] }", "masses_Da: got 2"),
         ("learn", "[1300]", "[-1]", "[state]: temperatures_K: got"),

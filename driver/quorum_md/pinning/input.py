@@ -115,16 +115,18 @@ _NOT_NAMED = Crystal(file=FOUND_CRYSTAL)
 class BoxTable:
     """The box with both phases; its long axis z is normal to the interface."""
 
-    atoms: int = 0  # smallest number of atoms in the box; 0: 2000, or 1000 with a goal
-    aspect: float = 0.0  # smallest ratio of length to width; 0: 3, or 4 with a goal
+    atoms: int | None = None  # smallest number of atoms in the box; 2000, or 1000 with a goal
+    aspect: float | None = None  # smallest ratio of length to width; 3, or 4 with a goal
     repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of aspect and [run] atoms
 
     def __post_init__(self) -> None:
         """Raise `QuorumError` if the number of atoms, the aspect or the repeats are invalid."""
-        at_least("atoms", self.atoms, 0)
-        expect(self.aspect >= 1 or not self.aspect, "aspect", self.aspect, "at least 1, better 3")
-        at_most("atoms", self.atoms, checks.BOX_ATOMS)
-        at_most("aspect", self.aspect, checks.ASPECT)
+        if self.atoms is not None:
+            at_least("atoms", self.atoms, 1)
+            at_most("atoms", self.atoms, checks.BOX_ATOMS)
+        if self.aspect is not None:
+            expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
+            at_most("aspect", self.aspect, checks.ASPECT)
         good = not self.repeats or (len(self.repeats) == 3 and min(self.repeats) >= 1)
         expect(good, "repeats", self.repeats, "three whole numbers")
 

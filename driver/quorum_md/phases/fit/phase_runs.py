@@ -39,6 +39,7 @@ from ..sampling.chemistry.held_sites import ORDER_KINDS
 from ..sampling.lengths import count_full_steps
 from ..sampling.sites import find_layers, find_new_symmetry
 from ..system.grid import State, first_columns, list_end_fractions, list_rungs_K, temperatures
+from ..system.input import ICES
 from ..system.system import System
 from .columns import ODD, TOO_HOT, Column
 from .fluctuations import compute_composition_term_kT
@@ -82,7 +83,8 @@ class PhaseRuns:
         # of a random alloy: the standard deviation of its energy per atom over arrangements
         self.scatter_eV = self.phase.is_quenched and self.store.facts({}).get("scatter_eV", 0.0)
         # of ice, likewise; its runs have only one arrangement
-        self._proton_scatter_eV = self.store.facts({}).get("proton_scatter_eV", 0.0)
+        facts = self.store.facts({}) if self.phase.table.structure in ICES else {}
+        self._proton_scatter_eV = facts.get("proton_scatter_eV", 0.0)
         first = first_columns(self.phase, self.system)
         columns = {key: self._column(*key, kelvins) for key, kelvins in first.items()}
         for halving in range(_MOST_HALVINGS if len(set(self.system.pressures_GPa)) > 1 else 0):

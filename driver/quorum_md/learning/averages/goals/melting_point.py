@@ -130,7 +130,7 @@ class MeltingPoint(Transition):
 
     def _is_enough(self, run: MeltingRun) -> bool:
         value, error = run.value(), self.error_K
-        least_K = run.measure_size_error_K()
+        least_K = run.measure_size_error_K() if value.sampling_error > error else 0.0
         if value.model_error <= error < least_K / _ROOM:
             n_atoms = 100 * math.ceil(run.n_atoms * least_K / (error / 2) / 100)
             raise NeedsUser(
