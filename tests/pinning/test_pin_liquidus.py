@@ -207,7 +207,7 @@ def test_errors_of_the_curve(kelvin):
 def test_noise_that_points_have_in_common(monkeypatch, shared):
     """All points of one T have the crystal and the melts in common: a spread over members that is
     all their noise is taken out of the liquidus."""
-    monkeypatch.setattr("quorum_md.pinning.melting._GRID", 5)
+    monkeypatch.setattr("quorum_md.pinning.liquidus._GRID", 5)
     melt, rng, size, K = Melt(), np.random.default_rng(8), 2e-3, 6
     spread, taken = [], []
     plain = branches_of(melt, rng, 1e-5)

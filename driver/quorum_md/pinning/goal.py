@@ -58,12 +58,19 @@ def advance(plan: Plan, settings: PinInput, report: Report) -> bool:
         needs_more_runs = _advance_melt(melt, branch, settings)
         is_changed |= needs_more_runs
         fit = branch.melting if len(melt.temperatures_K) == n_temperatures else None
-        if not needs_more_runs or (fit and fit.sampling_error < _NEAR / 2 * fit.mean):
+        is_known = fit and not _is_slow(branch) and fit.sampling_error < _NEAR / 2 * fit.mean
+        if is_known or not needs_more_runs:
             settled[melt.fraction] = branch
     for melt in _begin_neighbours(plan, settings, settled, report):
         plan.melts.append(melt)
         is_changed = True
     return is_changed
+
+
+def _is_slow(branch: Branch) -> bool:
+    """Return whether a melting point rests on runs that are too short for their interfaces."""
+    reasons = branch.melting.reason_details if branch.melting else []
+    return any(reason.kind in _SLOW for reason in reasons)
 
 
 def _list_points(branches: dict[float | None, Branch], melt: MeltPlan) -> list[Point]:
@@ -105,8 +112,7 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     statistical_K = math.sqrt(max(fit.sampling_error**2 - irreducible_K**2, 0))
     allowed_K = math.sqrt(max(goal_K**2 - irreducible_K**2, (_MIN_SAMPLING_FRACTION * goal_K) ** 2))
     state = f"{fit.mean:.5g} ± {fit.sampling_error:.2g} K, goal {goal_K:.2g}"
-    is_slow = any(reason.kind in _SLOW for reason in fit.reason_details)
-    if statistical_K > allowed_K or is_slow:
+    if statistical_K > allowed_K or _is_slow(branch):
         return _extend(melt, settings, 1.1 * (statistical_K / allowed_K) ** 2, state)
     if abs(fit.mean - last.temperature_K) > _NEAR * last.temperature_K:
         return _move(melt, branch, last, settings)

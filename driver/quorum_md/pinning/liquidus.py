@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
@@ -13,10 +12,10 @@ from scipy.special import xlogy
 from ..averages import free_energy
 from ..averages.melting import excess_scatter, least_squares
 from ..base.arrays import Array
-from ..base.reasons import Kind, Reason, WithReasons
+from ..base.reasons import Kind, Reason
 from ..units import BOLTZMANN_EV_K
 from .bulk import SAME, Fusion
-from .melting import Branch, columns, list_model_doubts
+from .melting import Branch, Liquidus, columns, list_model_doubts
 
 # Every melt has a root of its own (`branch`), with no model of the melt. Between them, Δμ of a
 # regular solution is fitted to all points at once,
@@ -27,23 +26,6 @@ from .melting import Branch, columns, list_model_doubts
 # temperatures, else a line. docs/how-to/melting-points.md lists the assumptions.
 
 _GRID = 61
-
-
-@dataclass(frozen=True)
-class Liquidus(WithReasons):
-    """The liquidus of a regular solution fitted to all points, over the range of their melts."""
-
-    solid_fraction: float
-    omega_eV: float  # interaction parameter Ω per atom; positive if the elements tend to separate
-    omega_error_eV: float  # sampling error
-    fractions: Array  # (n,) compositions along the curve
-    temperatures_K: Array
-    statistical_errors_K: Array
-    model_errors_K: Array  # NaN without members
-    members_K: Array  # (K, n)
-    chi2: float  # of the fit
-    freedom: int
-    reason_details: list[Reason]  # reasons for doubt
 
 
 def ideal(x: Array, x_s: float) -> Array:

@@ -1,4 +1,4 @@
-"""Δμ at each temperature, and the melting temperature of one melt."""
+"""Δμ at each temperature, and the melting temperatures."""
 
 from __future__ import annotations
 
@@ -516,3 +516,20 @@ def _line(T: Array, values: list[Mean]) -> tuple[Array, Array]:
     y = [mean.value for mean in values]
     line, covariance = np.polyfit(T - T.mean(), y, degree, w=weights, cov="unscaled")
     return line, covariance
+
+
+@dataclass(frozen=True)
+class Liquidus(WithReasons):
+    """The liquidus of a regular solution fitted to all points, over the range of their melts."""
+
+    solid_fraction: float
+    omega_eV: float  # interaction parameter Ω per atom; positive if the elements tend to separate
+    omega_error_eV: float  # sampling error
+    fractions: Array  # (n,) compositions along the curve
+    temperatures_K: Array
+    statistical_errors_K: Array
+    model_errors_K: Array  # NaN without members
+    members_K: Array  # (K, n)
+    chi2: float  # of the fit
+    freedom: int
+    reason_details: list[Reason]  # reasons for doubt

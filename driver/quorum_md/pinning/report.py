@@ -32,8 +32,8 @@ from .bulk import SAME, Bulk, bulk, first_fraction, fusion
 from .checks import Refusal, check_bulk
 from .jobs import Job, read_jobs
 from .links import BulkLink
-from .liquidus import Liquidus, fit_liquidus
-from .melting import Branch, JudgedRun, Point
+from .liquidus import fit_liquidus
+from .melting import Branch, JudgedRun, Liquidus, Point
 from .plan import Plan
 
 if TYPE_CHECKING:
