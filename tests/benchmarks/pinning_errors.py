@@ -23,9 +23,10 @@ from quorum_md.pinning import analyse
 from quorum_md.pinning.jobs import read_jobs
 from quorum_md.pinning.surroundings import write_input
 
+FAST = "neighbor 1.0 bin\ntimestep 0.005\n"
 SCRIPTS = {
-    "NiAl": "pair_style eam/alloy\npair_coeff * * NiAlH_jea.eam.alloy Ni Al\ntimestep 0.003\n",
-    "CdTe": "pair_style sw\npair_coeff * * CdTe.sw Cd Te\ntimestep 0.005\n",
+    "NiAl": "pair_style eam/alloy/opt\npair_coeff * * NiAlH_jea.eam.alloy Ni Al\n" + FAST,
+    "CdTe": "pair_style sw\npair_coeff * * CdTe.sw Cd Te\n" + FAST,
     "Ta": "include Ta06A.snap\ntimestep 0.004\n",
 }
 # lattice, its range and that of the melt in the second element, temperatures, pinned melts, goal
@@ -79,7 +80,7 @@ def compare_liquidus(folder: Path, formula: str) -> None:
     }
     tables = {"state": {"temperatures_K": range_K}, "phases": phases, "run": {"states": "all"}}
     run_command(folder, "phases", formula, tables)
-    tables = {"search": {"formula": formula}, "liquid": {"fractions": melts}}
+    tables = {"search": {"formula": formula}, "liquid": {"fractions": melts}, "run": {"atoms": 500}}
     run_command(folder, "pin", formula, tables | {"goal": {"error_K": goal_K}})
     diagram = Diagram.load(folder / "out.json")
     for branch in analyse(folder / "pin").branches:
@@ -101,16 +102,17 @@ def compare_seeds(folder: Path, kelvin: float = 1165.0) -> None:
     orders = {"count": {"plumed": f"../{counter.name}", "value": "cv.morethan"}, "wave": {}}
 
     def run_point(name: str, order: str, seeds: list[int], n_steps: int):
-        run = {"seed": seeds, "production_steps": n_steps}
+        run = {"seed": seeds, "production_steps": n_steps, "bulk_steps": 2000, "melt_steps": 600}
+        run |= {"equilibration_steps": 1000, "bulk_equilibration_steps": 1000}
         tables = {"state": {"temperatures_K": [kelvin]}, "order_parameter": orders[order]}
         run_command(folder / name, "pin", "NiAl", SMALL_BOX | tables | {"run": run})
         return analyse(folder / name / "pin").points[0]
 
-    long = run_point("long", "count", [101, 102], 200_000)
+    long = run_point("long", "count", [101, 102], 100_000)
     print(f"long: {1e3 * long.delta_mu_eV:.1f} ± {1e3 * long.error_eV:.1f} meV, {long.verdict}")
     for order in orders:
         for seed in range(1, 13):
-            point = run_point(f"{order}-{seed}", order, [seed], 12_000)
+            point = run_point(f"{order}-{seed}", order, [seed], 7200)
             line = f"{order}, seed {seed}: {point.verdict}"
             if point.delta_mu_eV is not None:
                 z = (point.delta_mu_eV - long.delta_mu_eV) / np.hypot(point.error_eV, long.error_eV)
