@@ -1,9 +1,12 @@
-"""The remedies in the guide's table of refusals end these refusals, in real runs of argon."""
+"""The remedies in the guide's table of refusals end these refusals, in real runs."""
 
 import pytest
+from ase.build import bulk
 
 from pin_tools import PLUMED, pin, write_run
 from quorum_md.pinning import analyse
+from quorum_md.pinning.surroundings import write_input
+from toml_tools import to_toml
 
 pytestmark = pytest.mark.slow
 COUNT = {"plumed": "plumed.dat", "value": "cv.morethan"}
@@ -35,3 +38,52 @@ def list_refusals(folder, kelvin=96.0, length=8, window=0.01, order=COUNT, **run
 def test_a_remedy_ends_its_refusal(tmp_path, kind, settings, remedy):
     assert kind in list_refusals(tmp_path / "before", **settings)
     assert kind not in list_refusals(tmp_path / "after", **settings | remedy)
+
+
+NIAL = "pair_style eam/alloy/opt\npair_coeff * * NiAlH_jea.eam.alloy Ni Al\ntimestep 0.005\n"
+
+
+def run_compound(folder, kelvin, repeats, is_counted=True, liquid=None, **run):
+    """Pin B2 NiAl, and return the report."""
+    folder.mkdir()
+    (folder / "in.p").write_text(f"{NIAL}neighbor 1.0 bin\n")
+    counter = write_input(bulk("NiAl", "cesiumchloride", 2.93), folder)
+    tables = {
+        "potential": {"script": "in.p"},
+        "phases": {"B2": {"structure": "cesiumchloride", "formula": "NiAl", "lattice_A": 2.9}},
+        "box": {"repeats": repeats},
+        "state": {"temperatures_K": [kelvin]},
+        "liquid": liquid or {},
+        "order_parameter": COUNT | {"plumed": counter.name} if is_counted else {},
+        "run": RUN | run,
+    }
+    (folder / "run.toml").write_text(to_toml(tables))
+    pin(folder, "run", "run.toml")
+    return analyse(folder / "pin")
+
+
+def test_a_higher_temperature_keeps_a_melt_from_freezing(tmp_path):
+    lengths = {"production_steps": 400, "bulk_steps": 5000}
+    settings = {"repeats": [3, 3, 10], "liquid": {"fractions": [0.6]}, **lengths}
+    for kelvin, has_frozen in (900.0, True), (1250.0, False):
+        report = run_compound(tmp_path / f"{kelvin:g}", kelvin, **settings)
+        (melt,) = (x for x in report.branches if x.liquid_fraction)
+        said = " ".join(melt.points[0].refused)
+        assert ("is not all liquid" in said or "is crystalline" in said) == has_frozen
+
+
+def test_a_count_does_not_shear_the_crystal(tmp_path):
+    for name, is_sheared in ("wave", True), ("count", False):
+        settings = {"is_counted": name == "count", "production_steps": 5000}
+        (point,) = run_compound(tmp_path / name, 1110.0, [4, 4, 12], **settings).points
+        assert any(x.kind == "shear" for x in point.runs[0].refused) == is_sheared
+
+
+def test_a_longer_box_has_less_lateral_stress(tmp_path):
+    """The stress of the interfaces falls as one over the length, and passes the default limit."""
+    for length, is_refused in (10, True), (30, False):
+        folder = tmp_path / str(length)
+        (point,) = run_compound(folder, 1200.0, [4, 4, length], production_steps=5000).points
+        assert not any(x.kind == "stress" for x in point.runs[0].refused)
+        (point,) = analyse(folder / "pin", stress_GPa=0.08).points
+        assert any(x.kind == "stress" for x in point.runs[0].refused) == is_refused

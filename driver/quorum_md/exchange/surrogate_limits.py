@@ -57,7 +57,7 @@ def judge_fixes(script: Script) -> Iterator[Reason]:
 
 
 def _fixes_atoms(fix: Fix) -> bool:
-    """Return whether a fix is a ``setforce`` that only sets forces to zero, and so holds atoms."""
+    """Return whether a fix is a ``setforce`` whose components are all 0 or NULL, to fix atoms."""
     return fix.style == "setforce" and all(x == "NULL" or number_of(x, {}) == 0 for x in fix.args)
 
 

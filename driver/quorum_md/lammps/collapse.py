@@ -71,7 +71,7 @@ def has_overlap(atoms: Atoms) -> bool:
 
 
 def check_forces(forces_eV_A: Array) -> None:
-    """Raise `CollapseError` if the last forces (N, 3) of a failed run have diverged."""
+    """Raise `CollapseError` if the last forces (N, 3) of a failed run are huge or not finite."""
     if not np.abs(forces_eV_A).max(initial=0.0) < _MOST_FORCE_EV_A:
         raise CollapseError("the forces diverge")
 

@@ -88,7 +88,10 @@ class Outside(NamedTuple):
 
     @classmethod
     def joined(cls, parts: Sequence[Outside], lengths: Sequence[int]) -> Outside:
-        """Combine the summaries of the parts of a run, weighted by their `lengths` in steps."""
+        """Return the first warning of a run's parts, and their mean share of extrapolated steps.
+
+        `lengths` are the numbers of steps of the parts, and weight that mean.
+        """
         findings = [part.finding for part in parts if part.finding]
         if not findings:
             return cls()

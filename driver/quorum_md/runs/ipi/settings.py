@@ -344,7 +344,7 @@ def _read_if_it_writes(path: Path, name: str) -> Iterator[IpiInput]:
 
 
 def _read_masses_if_it_writes(path: Path, name: str) -> Iterator[Masses]:
-    """Yield the masses in the i-PI input at `path`, if it writes the trajectory called `name`."""
+    """Yield the masses of the system of the i-PI input `path` that writes the file `name`."""
     with suppress(QuorumError):
         for inputs in _read_if_it_writes(path, name):
             yield masses_of_input(path, inputs.system_of(name).prefix)
