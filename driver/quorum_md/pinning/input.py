@@ -303,7 +303,7 @@ class Pin:
 
     kappa_eV: float | None = None  # spring constant κ, in eV per square of Q
     center: float | None = None  # centre a, in the unit of Q
-    window: float = 0.01  # √(kT/κ) as a fraction of Q_solid − Q_liquid, if κ is left out
+    window: float = 0.01  # √(kT/κ) as a part of Q_solid − Q_liquid; a goal may widen it
     control_kappas: tuple[float, ...] = ()  # factors on κ for additional runs, as a check
 
     def __post_init__(self) -> None:
