@@ -235,8 +235,9 @@ def test_miscibility_gap_of_ising_layers(tmp_path):
 
     for kelvin in (280, 310, 340):
         (line,), x = diagram.tie_lines(kelvin), solubility(kelvin, unlike_eV)
-        for found, exact in zip(line.fractions, (x, 1 - x), strict=True):
-            assert abs(found.mean - exact) < 3 * found.sampling_error < 0.03
+        # far from the top, it must be right without the allowance for the box
+        for found, response, exact in zip(line.fractions, line.responses, (x, 1 - x), strict=True):
+            assert abs(found.mean - exact) < 3 * response.sampling_error[0] < 0.03
     # in place of DFT, layers with T_c = 460 K
     ising(other := tmp_path / "other", LAYERS, 1.15 * unlike_eV, "", "")
     commands = (other / "in.potential").read_text().replace("bonds", f"{other}/bonds").splitlines()

@@ -10,6 +10,8 @@ from ..results import Transition
 from .compositions import SMALLER_ERROR
 from .rivals import RESOLVED
 
+_OF_SIZE_ERROR = 0.25  # relative error of the shift by which a box raises the top of a gap
+
 
 def judge_thin_fields(points: Sequence[Transition]) -> list[Transition]:
     """Return the points, with a doubt on each two that may come in the other order."""
@@ -33,7 +35,10 @@ def _describe_hidden_gap(top: Transition, foot: Transition) -> str:
         return ""
     ends = [x for x, y in zip(foot.fractions, foot.phases, strict=True) if y in top.phases]
     is_above = len(ends) > 1 and ends[0] < top.fractions[0] < ends[-1]
-    if not is_above or abs(top.mean - foot.mean) >= RESOLVED * top.sampling_error:
+    # a box only widens a gap, by about `size_error`
+    height_K = abs(top.mean - foot.mean) - top.size_error
+    variance_K2 = top.sampling_error**2 - (1 - _OF_SIZE_ERROR**2) * top.size_error**2
+    if not is_above or height_K >= RESOLVED * variance_K2**0.5:
         return ""
     return (
         f"the miscibility gap of {top.phases[0]} rises by less than two standard errors above a "
