@@ -118,9 +118,9 @@ def test_miscibility_gap_and_its_critical_point(monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("top_K", "verdict"), [(1105, "doubtful"), (1300, "ok")])
+@pytest.mark.parametrize(("top_K", "verdict"), [(1105, "doubtful"), (1380, "ok")])
 def test_a_gap_of_the_melt_that_the_crystal_nearly_hides(monkeypatch, tmp_path, top_K, verdict):
-    """The liquidus of Cu would hide a gap that ends below 1084 K."""
+    """The liquidus of Cu would hide a gap that ends below 1084 K, and a box adds 7 % to that."""
     use_in_memory(monkeypatch, {"Cu": regular(0.0), "melt": molten(2 * K * top_K, 1275, 600)})
     phases = SOLUTIONS.split("\n")[1] + '\nCu = { structure = "fcc", formula = "Cu" }'
     diagram = diagram_of(tmp_path, phases, "temperatures_K = [1000, 1400]", "[goal]\nerror_K = 15")

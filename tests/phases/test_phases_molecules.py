@@ -283,7 +283,7 @@ def test_harmonic_ice_has_its_phonons_and_the_entropy_of_its_protons(tmp_path, c
 
 @pytest.mark.slow
 def test_errors_of_harmonic_ice_are_true(tmp_path, monkeypatch):
-    """The exact value is that of the simulated arrangement, so the scatter of others is no error."""
+    """The exact value is that of the simulated arrangement, so the others add no error."""
     monkeypatch.setattr("quorum_md.phases.sampling.checks.measure_proton_scatter_eV", lambda *_: 0)
     misses, errors = np.transpose(
         [miss_of_harmonic_ice(tmp_path / f"{k}", 192, k) for k in range(6)]

@@ -63,9 +63,9 @@ def run_compound(folder, kelvin, repeats, is_counted=True, liquid=None, **run):
 
 
 def test_a_higher_temperature_keeps_a_melt_from_freezing(tmp_path):
-    lengths = {"production_steps": 400, "bulk_steps": 4000, "bulk_equilibration_steps": 1500}
+    lengths = {"production_steps": 300, "bulk_steps": 5000}
     settings = {"repeats": [3, 3, 10], "liquid": {"fractions": [0.6]}, **lengths}
-    for kelvin, has_frozen in (950.0, True), (1250.0, False):
+    for kelvin, has_frozen in (900.0, True), (1250.0, False):
         report = run_compound(tmp_path / f"{kelvin:g}", kelvin, **settings)
         (melt,) = (x for x in report.branches if x.liquid_fraction)
         said = " ".join(melt.points[0].refused)

@@ -17,15 +17,12 @@ def judge_thin_fields(points: Sequence[Transition]) -> list[Transition]:
     """Return the points, with a doubt on each two that may come in the other order."""
     judged = [*points]
     for (i, first), (j, second) in itertools.permutations(enumerate(points), 2):
-        fact = _describe_hidden_gap(first, second) or (
-            i < j and _describe_thin_field(first, second)
-        )
-        if fact:
+        of_gap = _describe_hidden_gap(first, second)
+        if fact := of_gap or (i < j and _describe_thin_field(first, second)):
+            advice = f"give [run] more atoms, and {SMALLER_ERROR}" if of_gap else SMALLER_ERROR
             words = f"{fact}, so that the diagram may lack this point"
             for k in i, j:
-                judged[k] = doubted(
-                    judged[k], Reason(Kind.UNRESOLVED_CROSSING, words, SMALLER_ERROR)
-                )
+                judged[k] = doubted(judged[k], Reason(Kind.UNRESOLVED_CROSSING, words, advice))
     return judged
 
 
