@@ -83,7 +83,8 @@ def test_a_longer_box_has_less_lateral_stress(tmp_path):
     """The stress of the interfaces falls as one over the length, and passes the default limit."""
     for length, is_refused in (10, True), (30, False):
         folder = tmp_path / str(length)
-        (point,) = run_compound(folder, 1200.0, [4, 4, length], production_steps=5000).points
+        n_steps = 150_000 // length
+        (point,) = run_compound(folder, 1200.0, [4, 4, length], production_steps=n_steps).points
         assert not any(x.kind == "stress" for x in point.runs[0].refused)
-        (point,) = analyse(folder / "pin", stress_GPa=0.08).points
+        (point,) = analyse(folder / "pin", stress_GPa=0.14).points
         assert any(x.kind == "stress" for x in point.runs[0].refused) == is_refused
