@@ -66,7 +66,8 @@ def find_liquidus_K(diagram: Diagram, x: float, range_K: list[int]) -> tuple[flo
 
     grid_K = [T for T in np.arange(*range_K, 10.0) if find_melt(T)]
     misses = np.array([find_melt(T).mean - x for T in grid_K])
-    (k, *_) = np.flatnonzero(misses[:-1] * misses[1:] <= 0)
+    # a colder change of sign is a jump to the other side of the compound
+    (*_, k) = np.flatnonzero((misses[:-1] * misses[1:] <= 0) & (np.abs(np.diff(misses)) < 0.05))
     kelvin = brentq(lambda T: find_melt(T).mean - x, grid_K[k], grid_K[k + 1])
     slope_K = (grid_K[k + 1] - grid_K[k]) / (misses[k + 1] - misses[k])
     return kelvin, abs(slope_K) * find_melt(kelvin).sampling_error
