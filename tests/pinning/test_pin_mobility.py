@@ -46,6 +46,15 @@ def test_two_sides_that_are_stuck_at_one_value_are_doubted():
     assert all(p.verdict != "ok" for p in points)
 
 
+@pytest.mark.parametrize(("n_rows", "verdict"), [(5000, "doubtful"), (10_000, "ok")])
+def test_a_compound_from_one_start_needs_200_ps(n_rows, verdict):
+    counts = {"Ar": MODEL.n_atoms // 2, "Kr": MODEL.n_atoms // 2}
+    jobs = [bulk_job(MODEL, kind, T, 0) for kind in ("solid", "liquid")]
+    solid, liquid = (bulk(replace(job, counts=counts)) for job in jobs)
+    run = replace(make_run(0, n_rows, 5, 0.0), counts=counts)
+    assert point([run], solid, liquid, [liquid], discard=0).verdict == verdict
+
+
 def test_a_long_run_from_one_start_is_ok():
     points = [judge(make_run(seed, 20_000, 40, 0.0)) for seed in range(20)]
     assert sum(p.verdict == "ok" for p in points) >= 19

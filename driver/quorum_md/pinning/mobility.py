@@ -20,6 +20,7 @@ from .bulk import Mean, PinnedRun, mean_of
 _INDEPENDENT_FROM_ONE_SIDE = 50.0  # values of a count of crystalline atoms
 _LEAST_VARIANCE = 0.85  # of Q over kT/κ, two standard errors above the measured one
 _LEAST_MOTION = 0.25  # part of the variance that a free interface gives to the energy
+_OF_COMPOUND_PS = 200  # least length of a run from one side; NiAl relaxes in about half of that
 _GAP_ERRORS = 3.0  # standard errors by which the two sides may differ
 _ADVICE = "run longer, or give [goal], whose runs start from both sides"
 
@@ -78,12 +79,27 @@ def judge_mobility(runs: Sequence[PinnedRun]) -> list[Reason]:
         if is_two_sided:
             fact = _describe_gap(runs) or ("" if is_wave else _describe_variance(runs))
         elif is_wave:
-            fact = _describe_energy(runs)
+            fact = _describe_energy(runs) or _describe_length(runs)
         else:
-            fact = _describe_variance(runs)
+            fact = _describe_variance(runs) or _describe_length(runs)
         fact = fact and f"{place}: {fact}, so that the interfaces may not have left their start"
     advice = "run longer" if is_two_sided else _ADVICE
     return [Reason(Kind.SHORT_RUN, fact, advice)] if fact else []
+
+
+def _describe_length(runs: Sequence[PinnedRun]) -> str:
+    """Return a phrase if the crystal has several elements and a run is short; else "".
+
+    Its layers wait for the right atoms. Under a stiff bias, Q and the energy then look like those
+    of a fast interface until the first layers have moved.
+    """
+    if sum(n_atoms > 0 for n_atoms in runs[0].solid.job.counts.values()) < 2:
+        return ""
+    length_ps = min((x.run.start + x.run.n_frames) * x.run.interval_fs for x in runs) / 1000
+    if round(length_ps) >= _OF_COMPOUND_PS:
+        return ""
+    limit = f"limit {_OF_COMPOUND_PS}"
+    return f"a crystal of several elements has run for only {length_ps:.3g} ps ({limit})"
 
 
 def _describe_variance(runs: Sequence[PinnedRun]) -> str:
