@@ -72,7 +72,8 @@ def _complete(melt, kind, T, rng, q, fraction, x, counts, bias, **more):
     name = {"solid": "solid", "liquid": f"liquid-x{x[0]:.3f}"}.get(kind, kind)
     job = _job(BOX, kind, T, columns, members, f"{name}-{T:06.1f}K")
     return replace(
-        job, counts=dict(zip(("A", "B"), counts, strict=True)), elements=("A", "B"), **more,
+        job, counts=dict(zip(("A", "B"), counts, strict=True)), elements=("A", "B"),
+        interval_fs=50.0, **more,
     )  # fmt: skip
 
 

@@ -9,6 +9,7 @@ from two_phase_data import Model, bulk_job, changed, judged, pinned_job
 from exact_series import ar1
 from quorum_md.pinning.bulk import bulk
 from quorum_md.pinning.melting import SIZE_ERROR_KT, branch, point
+from quorum_md.units import BOLTZMANN_EV_K
 
 T = 1000.0
 MODEL = Model()
@@ -80,6 +81,14 @@ def test_a_sheared_crystal_is_refused_only_for_a_fourier_mode():
     assert not judged(grown, *jobs[1:]).refused
     waves = [replace(job, order_parameter="rhok 4 4 0") for job in (grown, *jobs[1:])]
     assert [x.kind for x in judged(*waves).refused] == ["shear"]
+
+
+def test_the_size_of_the_box_counts_more_with_a_large_entropy_of_fusion():
+    """CdTe, with 3 k, melts 30 to 45 kT too high."""
+    model = replace(MODEL, h=3 * BOLTZMANN_EV_K * T)
+    solid, liquid = (bulk(bulk_job(model, kind, T, 0)) for kind in ("solid", "liquid"))
+    found = point([pinned_job(model, T, 0)], solid, liquid, [liquid])
+    assert found.size_error_eV * model.n_atoms == pytest.approx(24 * BOLTZMANN_EV_K * T, rel=0.05)
 
 
 def test_the_size_of_the_box_is_in_the_error():

@@ -43,7 +43,7 @@ def test_a_remedy_ends_its_refusal(tmp_path, kind, settings, remedy):
 NIAL = "pair_style eam/alloy/opt\npair_coeff * * NiAlH_jea.eam.alloy Ni Al\ntimestep 0.005\n"
 
 
-def run_compound(folder, kelvin, repeats, is_counted=True, liquid=None, **run):
+def run_compound(folder, kelvin, repeats, liquid=None, **run):
     """Pin B2 NiAl, and return the report."""
     folder.mkdir()
     (folder / "in.p").write_text(f"{NIAL}neighbor 1.0 bin\n")
@@ -54,7 +54,7 @@ def run_compound(folder, kelvin, repeats, is_counted=True, liquid=None, **run):
         "box": {"repeats": repeats},
         "state": {"temperatures_K": [kelvin]},
         "liquid": liquid or {},
-        "order_parameter": COUNT | {"plumed": counter.name} if is_counted else {},
+        "order_parameter": COUNT | {"plumed": counter.name},
         "run": RUN | run,
     }
     (folder / "run.toml").write_text(to_toml(tables))
@@ -70,13 +70,6 @@ def test_a_higher_temperature_keeps_a_melt_from_freezing(tmp_path):
         (melt,) = (x for x in report.branches if x.liquid_fraction)
         said = " ".join(melt.points[0].refused)
         assert ("is not all liquid" in said or "is crystalline" in said) == has_frozen
-
-
-def test_a_count_does_not_shear_the_crystal(tmp_path):
-    for name, is_sheared in ("wave", True), ("count", False):
-        settings = {"is_counted": name == "count", "production_steps": 5000}
-        (point,) = run_compound(tmp_path / name, 1110.0, [4, 4, 12], **settings).points
-        assert any(x.kind == "shear" for x in point.runs[0].refused) == is_sheared
 
 
 def test_a_longer_box_has_less_lateral_stress(tmp_path):

@@ -46,6 +46,9 @@ from .mobility import has_both_sides, judge_mobility, measure_lag_eV
 # Standard error of Δμ that the size of the box leaves, in kT of the whole box. Lennard-Jones boxes
 # of 768 and 2304 atoms melt 0.65 and 0.24 % above the published value, which is 7 and 8 kT.
 SIZE_ERROR_KT = 6.0
+# Beyond this entropy of fusion per atom, that error grows with its square. CdTe has 3 k, and melts
+# 30 to 45 kT too high in 512 atoms.
+_ENTROPY_OF_METALS_KB = 1.5
 
 
 @dataclass(frozen=True)
@@ -179,6 +182,8 @@ def point(
     phases = [(solid, 1.0), *((phase, -share) for phase, share in parts)] if parts else []
     if parts:
         result.fusion = fusion(solid, parts)
+        entropy_kB = result.fusion.enthalpy_eV.value / first.kT_eV
+        result.size_error_eV *= max(1.0, entropy_kB / _ENTROPY_OF_METALS_KB) ** 2
         for phase, share in phases if first.n_members > 1 else []:
             mu = _compute_shifts(phase.run)
             result.shift_noise_eV[phase.job.folder] = share * mu.centred_errors_eV
