@@ -61,7 +61,8 @@ def run_made_up(file, melt, first_K, frozen=None):
     return plan
 
 
-def test_every_melt_reaches_the_goal_from_its_neighbour(tmp_path):
+def test_every_melt_reaches_the_goal_from_its_neighbour(tmp_path, monkeypatch):
+    monkeypatch.setattr("quorum_md.pinning.melting._ENTROPY_OF_METALS_KB", np.inf)
     text = f"{COMPOUND}[liquid]\nfractions = [0.2, 0.35, 0.7]\n[goal]\nerror_K = 4.5\n"
     file, melt = read_pin(write_input(tmp_path, text)), Melt(omega=-0.1)
     plan = run_made_up(file, melt, 1800.0)
