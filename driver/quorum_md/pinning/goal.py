@@ -112,6 +112,8 @@ def _advance_melt(melt: MeltPlan, branch: Branch, settings: PinInput) -> bool:
     statistical_K = math.sqrt(max(fit.sampling_error**2 - irreducible_K**2, 0))
     allowed_K = math.sqrt(max(goal_K**2 - irreducible_K**2, (_MIN_SAMPLING_FRACTION * goal_K) ** 2))
     state = f"{fit.mean:.5g} ± {fit.sampling_error:.2g} K, goal {goal_K:.2g}"
+    if statistical_K <= allowed_K:
+        state += ", but its interfaces have moved too little"
     if statistical_K > allowed_K or _is_slow(branch):
         return _extend(melt, settings, 1.1 * (statistical_K / allowed_K) ** 2, state)
     if abs(fit.mean - last.temperature_K) > _NEAR * last.temperature_K:

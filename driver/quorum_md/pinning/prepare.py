@@ -391,9 +391,11 @@ def describe(ready: Ready) -> str:
     jobs = planned_jobs(ready.file)
     alloy = Composition([atoms.symbols.formula.count()])
     n_pinned = sum(job.kind == "pinned" for job in jobs)
+    name = crystal.file or f"{crystal.structure} {crystal.formula}"
+    if formula := ready.file.settings.search.formula:
+        name = f"{formula} from the search"
     return "\n".join([
-        f"crystal    {crystal.file or crystal.structure + ' ' + crystal.formula}, interface "
-        f"({crystal.interface}), {len(atoms)} atoms ({counts})",
+        f"crystal    {name}, interface ({crystal.interface}), {len(atoms)} atoms ({counts})",
         *([alloy.describe("alloy      the crystal")] if crystal.composition else []),
         f"symmetry   space group {symmetry_of(unit_of(ready.file))}; the solid "
         + ("keeps its shape" if box.cubic else "has three free edges"),

@@ -538,7 +538,10 @@ def _draw_branch(ax: Axes, report: Report, branch: Branch) -> None:
     """Plot Δμ against T for one melt: its points and, if there is a fit, the lines and T_m."""
     ax.axhline(0.0, color=GREY, lw=0.6, ls=":")
     T, mu, error = melting.columns(branch.points, "temperature_K", "delta_mu_eV", "error_eV")
-    ax.errorbar(T, 1e3 * mu, 1e3 * error, fmt="s", color=DARK, label="pinned runs ± sampling")
+    is_scout = np.array([p.is_scout for p in branch.points], dtype=bool)
+    kinds = (~is_scout, DARK, "pinned runs ± sampling"), (is_scout, GREY, "search, not fitted")
+    for own, color, label in (x for x in kinds if x[0].any()):
+        ax.errorbar(T[own], 1e3 * mu[own], 1e3 * error[own], fmt="s", color=color, label=label)
     refused = T[np.isnan(mu)]
     if len(refused):
         ax.plot(refused, 0 * refused, "x", color=DARK, ms=5, label="refused")
