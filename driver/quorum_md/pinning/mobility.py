@@ -1,4 +1,4 @@
-"""Whether the interfaces of pinned runs have moved enough for their error to hold.
+"""Tests of the motion of the interfaces in pinned runs, on which their error depends.
 
 An interface may take a hundred times longer to move than Q takes to vibrate. A shorter run keeps
 the offset with which it started, and shows only the small error of the vibrations. If runs start
@@ -137,7 +137,9 @@ def _split_variance(box: PinnedRun) -> tuple[float, float, float]:
         The measured excess over the bulk phases, the excess that is expected of freely moving
         interfaces, and the variance of the bulk phases.
     """
-    run, solid, liquid = box.run, box.solid, box.liquid
+    run = box.run
+    solid = box.solid
+    liquid = box.liquid
     parts = np.array([box.solid_fraction, 1 - box.solid_fraction])
     of_bulk_eV2 = parts @ [phase.run["potential_eV"].var() for phase in (solid, liquid)]
     noise = parts @ [solid.run["q"].var(), np.mean(liquid.run["q"] ** 2) / 2]

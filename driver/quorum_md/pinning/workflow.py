@@ -175,7 +175,9 @@ class _JobRun:
         Returns:
             False if a signal or the time limit has come and the job is not yet finished.
         """
-        at, job_path, workflow = self.at, self.folder.path, self.workflow
+        at = self.at
+        job_path = self.folder.path
+        workflow = self.workflow
         stage, run = self.stages[at.stage], workflow.settings.run
         n_reheats = at.hotter
         if stage.order is not None and self.about["kind"] == "liquid":
